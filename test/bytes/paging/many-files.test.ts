@@ -87,8 +87,8 @@ t.test('a snapshot with more than 4,096 files replaces a state that has as many'
   );
 });
 
-t.test('earlier releases get no snapshot that they cannot read', async (t) => {
+t.test('below its level, no snapshot names more files than narrow slots can number', async (t) => {
   const { pager, store } = filled(false);
-  await t.rejects(save(pager, store), { code: 'DISK_FULL', message: /finalized upgrade/ });
+  await t.rejects(save(pager, store), { code: 'DISK_FULL', message: /engine level 4/ });
   t.ok(pager.isFull);
 });

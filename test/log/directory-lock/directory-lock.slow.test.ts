@@ -125,67 +125,17 @@ t.test('a process that cannot be checked keeps the directory until its file is r
   await (await lockDirectory(dir)).release();
 });
 
-t.test('a node of version 0.1.0 is kept out, and keeps others out', { skip: !onLinux }, async (t) => {
+t.test('the abstract socket alone is a lock, as on a full disk', { skip: !onLinux }, async (t) => {
   const dir = testDir(t);
   const { dev, ino } = fs.statSync(dir, { bigint: true });
-  const short = `\0cordwood-data:${dev.toString()}:${ino.toString()}`;
-  // With Node 20 and with later versions; Node 20 makes the long one of both.
-  for (const name of [short, short.padEnd(108, '\0')]) {
-    const lock = await lockDirectory(dir);
-    await t.rejects(listenAlone(name), { code: 'EADDRINUSE' });
-    await lock.release();
-    const earlier = await listenAlone(name);
-    fs.writeFileSync(`${dir}/LOCK`, '4711\n');
-    await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED', message: /process 4711/ });
-    await earlier.close();
-    fs.rmSync(`${dir}/LOCK`);
-  }
-});
-
-t.test(
-  'a node of version 0.1.0 in another container is recognised by its writes',
-  { skip: !onLinux },
-  async (t) => {
-    const dir = testDir(t, { LOCK: '999999999\n', log: { '1.log': '' } });
-    const writing = setInterval(() => {
-      fs.appendFileSync(`${dir}/log/1.log`, 'x');
-    }, 20);
-    t.teardown(() => {
-      clearInterval(writing);
-    });
-    await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED' });
-    clearInterval(writing);
-    // Or by its files, where its number can be seen.
-    const child = spawn('sleep', ['1000'], {
-      stdio: ['ignore', fs.openSync(`${dir}/log/1.log`, 'a'), 'ignore'],
-    });
-    fs.writeFileSync(`${dir}/LOCK`, `${child.pid!}\n`);
-    await t.rejects(lockDirectory(dir), {
-      code: 'DIRECTORY_LOCKED',
-      message: new RegExp(`process ${child.pid!}`),
-    });
-    child.kill();
-    await once(child, 'exit');
-    await (await lockDirectory(dir)).release();
-  },
-);
-
-t.test('elsewhere, a process id left by version 0.1.0 counts only if that process wrote it', async (t) => {
-  if (spawnSync('ps', ['-o', 'lstart=', '-p', String(process.pid)]).status !== 0) {
-    t.comment('there is no ps');
-    return;
-  }
-  const { platform } = process;
-  Object.defineProperty(process, 'platform', { value: 'darwin' });
-  t.teardown(() => Object.defineProperty(process, 'platform', { value: platform }));
-  const dir = testDir(t, { LOCK: `${process.ppid}\n` });
-  await t.rejects(lockDirectory(dir), {
-    code: 'DIRECTORY_LOCKED',
-    message: new RegExp(`process ${process.ppid}`),
-  });
-  // After a power cut another process has the number: it is younger than the note.
-  fs.utimesSync(`${dir}/LOCK`, 1e9, 1e9);
-  await (await lockDirectory(dir)).release();
+  const name = `\0cordwood-data:${dev.toString()}:${ino.toString()}`.padEnd(108, '\0');
+  const lock = await lockDirectory(dir);
+  await t.rejects(listenAlone(name), { code: 'EADDRINUSE' });
+  await lock.release();
+  const other = await listenAlone(name);
+  t.teardown(() => other.close());
+  fs.writeFileSync(`${dir}/LOCK`, '4711\n');
+  await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED', message: /process 4711/ });
 });
 
 t.test('the lock belongs to the directory, and not to its path', async (t) => {
