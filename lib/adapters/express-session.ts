@@ -85,7 +85,7 @@ export class SessionStore extends session.Store {
     this.#options = options;
     this.#serializer = options.serializer ?? JSON;
     this.#writes = new OwnWrites(options.maxStalenessMs, options.client);
-    this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'), { grace: false });
+    this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'));
   }
 
   get(

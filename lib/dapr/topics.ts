@@ -3,9 +3,11 @@ import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { MAX_QUEUE_NAME_BYTES } from '../data/queues/limits.ts';
-import type { Client, ReplicatedMap } from '../client/index.ts';
+import type { Client, MapEntry, ReplicatedMap } from '../client/index.ts';
 import { CallError } from './call-error.ts';
 import { type DaprMessage, type Metadata, toStored } from './messages.ts';
+import { call, listItems } from '../client/part-calls.ts';
+import { Maps } from '../data/maps/operations.ts';
 
 /** A subscription in the form in which the map stores it. */
 interface Subscription {
@@ -13,6 +15,8 @@ interface Subscription {
   readonly consumer: string;
   readonly queue: string;
 }
+
+type Entry = Pick<MapEntry<Subscription>, 'value' | 'revision'>;
 
 const SWEEP_MS = 3_600_000;
 
@@ -37,10 +41,9 @@ export class Subscriptions {
   /** Resolves to the queues of all subscriptions that were created before this call. */
   async queuesOf(topic: string): Promise<string[]> {
     const queues: string[] = [];
-    for await (const { value } of this.#map.list(`${topic}||`)) {
-      // A topic can have `||` in its name.
+    // A topic can have `||` in its name.
+    for await (const { value } of this.#list(`${topic}||`))
       if (value.topic === topic) queues.push(value.queue);
-    }
     return queues;
   }
 
@@ -48,10 +51,15 @@ export class Subscriptions {
   async renew(topic: string, consumer: string, ttlMs: number, signal: AbortSignal): Promise<string> {
     const key = `${topic}||${consumer}`;
     for (;;) {
-      const found = await this.#map.entry(key, { signal });
+      const found = await call<Entry | undefined>(
+        this.#client.partCalls,
+        Maps.get,
+        { name: this.#map.name, key },
+        { signal },
+      );
       const value = found?.value ?? { topic, consumer, queue: this.#newQueue(topic, consumer) };
       try {
-        await this.#map.put(key, value, { ifRevision: found?.revision ?? 0, ttlMs, signal });
+        await this.#map.put(key, value, { ifRevision: found?.revision ?? 0, ttlMs, isKept: true, signal });
         return value.queue;
       } catch (error) {
         // Another instance of the app was faster.
@@ -67,8 +75,13 @@ export class Subscriptions {
     const left = new Set<string>();
     for await (const { name } of this.#client.queues()) if (name.startsWith(this.#prefix)) left.add(name);
     // The entries are read after the queues: each subscription gets its entry before its queue.
-    for await (const { value } of this.#map.list()) left.delete(value.queue);
+    for await (const { value } of this.#list('')) left.delete(value.queue);
     for (const name of left) await this.#client.queue(name).drop();
+  }
+
+  /** Unlike `map.list`, it includes an entry until its deletion, before which its app may still renew it. */
+  #list(prefix: string): AsyncGenerator<Entry, void, undefined> {
+    return listItems(this.#client.partCalls, Maps.list, { name: this.#map.name, prefix }, undefined);
   }
 
   #newQueue(topic: string, consumer: string): string {

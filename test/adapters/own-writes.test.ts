@@ -41,7 +41,7 @@ for (const maxStalenessMs of [0, 60_000])
 /** Returns a store that records the level of each of its reads. */
 function observed(maxStalenessMs: number): { store: SessionStore; levels: string[] } {
   const levels: string[] = [];
-  const map = client.map('session:sess', { grace: false });
+  const map = client.map('session:sess');
   const entry = (key: string, options?: QueryOptions): ReturnType<typeof map.entry> => {
     levels.push(options?.level ?? 'linearizable');
     return map.entry(key, options);

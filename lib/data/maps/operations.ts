@@ -85,6 +85,8 @@ export const MapLevel = {
   trim: 5,
   /** `trim` evicts no entry that has the mark `NOT_CACHED`. */
   durableMark: 6,
+  /** Only an entry that was put with `kept` outlasts its time after an election. To a command, an expired entry is absent. */
+  kept: 7,
 } as const;
 
 const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });
@@ -104,8 +106,11 @@ const keepTtl = optional(
     help: "keep the entry's existing expiry time; a TTL then applies only if it has none",
   }),
 );
+const kept = optional(flag('kept', { since: MapLevel.kept }));
 const unexpired = optional(
-  flag('unexpired', { help: 'treat an expired entry as missing, even if it has not been deleted yet' }),
+  flag('unexpired', {
+    help: 'treat an expired entry as missing, even if it has not been deleted yet (the default)',
+  }),
 );
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
@@ -142,6 +147,7 @@ export const TRANSACTION_STEPS: Readonly<Record<'condition' | 'put' | 'deletion'
   put: [name, key, value(), ttlMs],
   deletion: [name, key],
 };
+const UNEXPIRED = { unexpired: true };
 const notFound = 'the map {name} has no key {key}';
 const toLastKey = inPieces((piece) => piece['after'] === undefined);
 
@@ -164,8 +170,9 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     },
   },
   {
-    put: write([name, key, value(), ifRevision, ttlMs, ifLock, keepTtl], {
+    put: write([name, key, value(), ifRevision, ttlMs, ifLock, keepTtl, kept], {
       summary: 'set the value of a key',
+      takes: [name, key, value(), ifRevision, ttlMs, ifLock, keepTtl],
       inTransactions: true,
       help: 'Sets the value of a key, and prints the revision of the change.',
       answers: revision,
@@ -184,7 +191,11 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       http: 'GET /v1/maps/:name/:key{.+}',
       command: 'map get <name> <key>',
       line: 'get <name> <key>',
-      at: { http: { shows: 'value' }, line: { shows: 'value revision' } },
+      at: {
+        http: { shows: 'value', defaults: UNEXPIRED },
+        line: { shows: 'value revision', defaults: UNEXPIRED },
+        command: { defaults: UNEXPIRED },
+      },
     }),
     delete: write([name, key, ifRevision, ifLock], {
       summary: 'delete a key',

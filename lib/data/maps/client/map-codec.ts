@@ -1,4 +1,4 @@
-import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { type ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { MapOp } from '../operations.ts';
@@ -7,6 +7,8 @@ import { skipValue } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import { AS_OBJECTS, type ValueCodec, writeLock } from '../../../machine/shared/operation-codec.ts';
+import { arrayLength, msgpackEnd, readUint } from '../../../bytes/msgpack-in-place.ts';
+import type { Decode } from '../../../client/calls/call.ts';
 
 /* The types of maps, and the requests that are written and read by hand for speed. All others derive from `Maps`. */
 
@@ -148,3 +150,24 @@ export function decodeEntryValue(status: number, bytes: Uint8Array, start: numbe
   if (valueStart === -1) throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid map entry');
   return decodeOrKeep(bytes, valueStart, end);
 }
+
+export interface Stored {
+  readonly value: Uint8Array;
+  readonly revision: number;
+  readonly endMs: number | undefined;
+}
+
+/** Reads `[revision, endMs, value]`. The value stays bytes, so that each read gets an object of its own. */
+export const decodeStored: Decode<Stored | undefined> = (status, bytes, start, end) => {
+  if (status === Status.notFound) return undefined;
+  if (status !== Status.ok) throw machineError(status, bytes, start, end);
+  const endAt = arrayLength(bytes, start, end) === 3 ? msgpackEnd(bytes, start + 1, end, 0) : -1;
+  const valueAt = endAt < 0 ? -1 : msgpackEnd(bytes, endAt, end, 0);
+  if (valueAt < 0) throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid map entry');
+  const endMs = readUint(bytes, endAt, end);
+  return {
+    value: copyOf(bytes, valueAt, end),
+    revision: readUint(bytes, start + 1, end),
+    endMs: endMs < 0 ? undefined : endMs,
+  };
+};

@@ -17,7 +17,7 @@ import { rangeUpToLast } from './map-reads.ts';
 
 const NO_CONDITION = 'A condition is [map, key, revision].';
 const NO_CHANGE = 'A change is [map, key, value, ttlMs], or [map, key] to delete.';
-/** The number of elements in the commands of that version that name a lock. */
+/** The number of elements from which a command has the field `ifLock`. */
 const ELEMENTS_WITH_LOCK: ReadonlyMap<number, number> = new Map(
   [Maps.put, Maps.delete, Maps.transact].map(({ op, sends }) => [
     op!,
@@ -40,6 +40,7 @@ export class MapCommand {
   readonly ttl: Slot;
   readonly ifLock: Slot;
   readonly keepTtl: Slot;
+  readonly kept: Slot;
   readonly after: Slot;
   readonly position: Slot;
   readonly conditions: Slot;
@@ -60,6 +61,7 @@ export class MapCommand {
     this.ttl = this.reader.slot('ttlMs');
     this.ifLock = this.reader.slot('ifLock');
     this.keepTtl = this.reader.slot('keepTtl');
+    this.kept = this.reader.slot('kept');
     this.after = this.reader.slot('after');
     this.position = this.reader.slot('position');
     this.conditions = this.reader.slot('conditions');
@@ -104,10 +106,14 @@ export class MapCommand {
     return true;
   }
 
-  /** Like `namesLock`, for the command that was read. In a put with `keepTtl`, nil only fills the place of the lock. */
+  /** Like `namesLock`, for the command that was read. In a put with a later field, nil only fills the place of the lock. */
   namesLock(bytes: Uint8Array, start: number, end: number): boolean {
     if (!namesLock(bytes, start, end)) return false;
-    return this.ifLock.isGiven || opOf(bytes, start, end) !== MapOp.put || !this.keepTtl.isGiven;
+    return (
+      this.ifLock.isGiven ||
+      opOf(bytes, start, end) !== MapOp.put ||
+      !(this.keepTtl.isGiven || this.kept.isGiven)
+    );
   }
 
   /** See `IS_DISPOSABLE`. A transaction is disposable only if all its changes concern caches. */

@@ -1,4 +1,5 @@
 import { type ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/byte-writer.ts';
+import type { KeyedEntry } from '../../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { isLongValue } from '../../../bytes/keyed/page.ts';
@@ -13,6 +14,8 @@ import { EntryKey, TIME_BYTES } from './entry-key.ts';
 
 /** The head of an entry: | revision u64 | time of expiry u64, 0: never |. */
 export const HEAD_BYTES = 16;
+/** Added to the time of expiry of an entry that its owner renews. */
+const KEPT = 2 ** 52;
 /** The head of a map: | number of keys u64 |. */
 const COUNT_BYTES = 8;
 const NOTHING = new Uint8Array(0);
@@ -52,8 +55,27 @@ export class MapEntries {
 
   /** When the selected entry expires; 0: never. */
   get entryEndMs(): number {
-    const { page, headAt } = this.entries.entry;
-    return getU64(page, headAt + 8);
+    return endOf(this.entries.entry);
+  }
+
+  /** Whether the selected entry has expired by `timeMs`. */
+  hasExpired(timeMs: number): boolean {
+    return hasExpired(this.entries.entry, timeMs);
+  }
+
+  /** Returns whether an entry is marked as kept, and selects it. */
+  isKept(key: EntryKey): boolean {
+    const { entry } = this.entries;
+    return this.revisionOf(key) > 0 && getU64(entry.page, entry.headAt + 8) >= KEPT;
+  }
+
+  /** Moves the expiry of a kept entry, without changing its revision. */
+  prolong(key: EntryKey, endMs: number): void {
+    const { entries } = this;
+    this.#forgetTime(key);
+    this.times.add(key, endMs);
+    entries.touch(key.bytes, TIME_BYTES, key.end);
+    setU64(entries.entry.page, entries.entry.headAt + 8, endMs + KEPT);
   }
 
   /** Sets the entry of a key to the value `source[start, end)`. `endMs`: when it expires, or 0. Returns whether the key is new. */
@@ -64,6 +86,7 @@ export class MapEntries {
     end: number,
     revision: number,
     endMs: number,
+    isKept: boolean,
   ): boolean {
     const { entries } = this;
     this.#forgetTime(key);
@@ -72,7 +95,7 @@ export class MapEntries {
     const isNew = entries.set(key.bytes, TIME_BYTES, key.end, source, start, end);
     const { page, headAt } = entries.entry;
     setU64(page, headAt, revision);
-    setU64(page, headAt + 8, endMs);
+    setU64(page, headAt + 8, isKept && endMs > 0 ? endMs + KEPT : endMs);
     if (isIndexed) this.caches.add(key, entries.entry, source, start, end);
     if (isNew) this.#count(key, 1);
     if (endMs > 0) this.times.add(key, endMs);
@@ -100,7 +123,7 @@ export class MapEntries {
     times.review((timer) => isInRanges(ranges, ownerOf(entries), timer.subarray(TIME_BYTES)));
     const key = new EntryKey();
     for (const cursor = entries.cursor(); cursor.next();) {
-      const endMs = getU64(cursor.entry.page, cursor.entry.headAt + 8);
+      const endMs = endOf(cursor.entry);
       key.copyFrom(cursor);
       this.#count(key, 1);
       if (lacksTimes && endMs > 0) times.add(key, endMs);
@@ -196,6 +219,17 @@ export function isRangeUnchanged(maps: MapEntries, prefix: EntryKey, reader: Com
     if (--missing < 0 || getU64(entry.page, entry.headAt) > revision) return false;
   }
   return missing === 0;
+}
+
+/** Returns when an entry expires; 0: never. */
+export function endOf({ page, headAt }: KeyedEntry): number {
+  const stored = getU64(page, headAt + 8);
+  return stored >= KEPT ? stored - KEPT : stored;
+}
+
+export function hasExpired(entry: KeyedEntry, timeMs: number): boolean {
+  const endMs = endOf(entry);
+  return endMs !== 0 && endMs <= timeMs;
 }
 
 /** Writes an entry's time of expiry; nil if it has none. */

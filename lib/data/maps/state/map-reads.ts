@@ -12,27 +12,31 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { MapOp } from '../operations.ts';
 import { type EntryKey, TIME_BYTES } from './entry-key.ts';
-import { rangeOf, writeEnd } from './map-entries.ts';
+import { endOf, hasExpired, rangeOf, writeEnd } from './map-entries.ts';
 
 /* The queries that read entries, of the present or of a view. */
 
-/** Writes `[revision, endMs or nil, value]`. With `nowMs`, an entry that has expired by then is not found. */
-export function getEntry(entries: KeyedReader, { bytes, end }: EntryKey, out: ByteWriter, nowMs = 0): number {
-  if (!entries.find(bytes, TIME_BYTES, end) || (nowMs > 0 && hasExpired(entries, nowMs))) {
+/** Writes `[revision, endMs or nil, value]`. With `clock`, an entry that has expired is not found. */
+export function getEntry(
+  entries: KeyedReader,
+  { bytes, end }: EntryKey,
+  out: ByteWriter,
+  clock: { readonly timeMs: number } | null,
+): number {
+  // Reading the clock takes time, and most entries do not expire.
+  if (
+    !entries.find(bytes, TIME_BYTES, end) ||
+    (clock !== null && endOf(entries.entry) > 0 && hasExpired(entries.entry, clock.timeMs))
+  ) {
     writeNil(out);
     return Status.notFound;
   }
   const { entry } = entries;
   writeArrayHeader(out, 3);
   writeUint(out, getU64(entry.page, entry.headAt));
-  writeEnd(out, getU64(entry.page, entry.headAt + 8));
+  writeEnd(out, endOf(entry));
   entry.copyValue(out);
   return Status.ok;
-}
-
-function hasExpired({ entry }: KeyedReader, nowMs: number): boolean {
-  const endMs = getU64(entry.page, entry.headAt + 8);
-  return endMs !== 0 && endMs <= nowMs;
 }
 
 /** Answers the `list`, `listBack` or `listUpTo` that `reader` has read: `[revision, more, [[key, revision, endMs or nil, value], …]]`. */
@@ -67,7 +71,7 @@ export function listEntries(
       writeArrayHeader(out, withValues ? 4 : 3);
       writeStrBytes(out, key.buffer, keyStart, key.position);
       writeUint(out, getU64(page, headAt));
-      writeEnd(out, getU64(page, headAt + 8));
+      writeEnd(out, endOf(entry));
       if (last !== null && key.buffer.compare(last, 0, last.length, keyStart, key.position) === 0)
         writeNil(out);
       else if (withValues) entry.copyValue(out);

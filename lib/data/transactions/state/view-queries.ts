@@ -68,7 +68,7 @@ export class ViewQueries {
     try {
       status =
         view.index === meta.index
-          ? askMachine(owner as StateMachine, bytes, start, end, out, meta)
+          ? askMachine(owner as StateMachine, bytes, start, end, out, metaOf(view, meta))
           : (this.#viewOf(view, part)?.query(bytes, start, end, out) ?? null);
     } catch (error) {
       // The client never learns of the view, which would keep a vacuum waiting until it is too old.
@@ -93,9 +93,19 @@ export class ViewQueries {
     const newest = this.#newest;
     const isFresh =
       newest?.index === meta.index && newest.end === null && timeMs - newest.openedMs < SHARED_FOR_MS;
-    if (isFresh && isSame(newest.scope, scope)) return newest;
+    if (isFresh && isSame(newest.scope, scope) && !this.#hasLateTimer(timeMs)) return newest;
     const parts = this.#parts().map((part) => part[OPEN_VIEW](meta));
     return (this.#newest = new ReadView(meta.index, timeMs, copyOf(scope, 0, scope.length), parts));
+  }
+
+  /** If so, a view that is a moment old may show something that has expired since. */
+  #hasLateTimer(timeMs: number): boolean {
+    const siblings = this.#siblings;
+    return (
+      siblings.members?.some(
+        (member) => member.dryRun !== undefined && (siblings.dueMsOf?.(member) ?? Infinity) <= timeMs,
+      ) === true
+    );
   }
 
   #parts(): readonly Having<typeof OPEN_VIEW>[] {
@@ -103,6 +113,11 @@ export class ViewQueries {
       .filter((member) => member.dryRun !== undefined)
       .flatMap((member) => Array.from(holdersOf(member, OPEN_VIEW), ({ machine }) => machine)));
   }
+}
+
+/** Nothing expires between two reads of a view. */
+function metaOf({ openedMs }: ReadView, { index, revision }: QueryMeta): QueryMeta {
+  return { index, revision, timeMs: openedMs };
 }
 
 function isSame(a: Uint8Array, b: Uint8Array): boolean {

@@ -1,4 +1,3 @@
-import { call } from '../../../../client/part-calls.ts';
 import { MapInTransaction } from '../../../maps/client/map-in-transaction.ts';
 import { Maps } from '../../../maps/operations.ts';
 import { hasCode } from '../../../queues/client/insist.ts';
@@ -11,6 +10,7 @@ import { randomNonce } from '../../step-key.ts';
 import type { WorkerContext } from '../context.ts';
 import type { Journal } from '../execution/journal.ts';
 import { repeatedly } from '../repeatedly.ts';
+import { ReplicatedMap } from '../../../maps/client/replicated-map.ts';
 
 /* Lets each run reach the code that stays after a deployment. One that is parked for a wait which that code lacks would stay so. */
 
@@ -108,11 +108,14 @@ export function announceCode(context: WorkerContext): () => Promise<void> {
   const { version, hash } = definition;
   const rollCall = new RollCall(store, definition);
   const entry = { name: store.name, key: VERSIONS + version, value: true, ttlMs: VERSION_TTL_MS };
+  // Older code must not take over the runs because of an outage, in which this worker could not renew its entry.
+  const renew = (): Promise<number> =>
+    new ReplicatedMap(store.calls, store.name).put(entry.key, true, { ttlMs: VERSION_TTL_MS, isKept: true });
   const endLooking = repeatedly(context, async (isOver) => {
     try {
       await rollCall.look();
     } finally {
-      if (version > 0 && !rollCall.isAlone && !isOver()) await call(store.calls, Maps.put, entry, undefined);
+      if (version > 0 && !rollCall.isAlone && !isOver()) await renew();
     }
   });
   return async () => {
