@@ -86,7 +86,7 @@ export class MapEntries {
     end: number,
     revision: number,
     endMs: number,
-    isKept: boolean,
+    isKept = false,
   ): boolean {
     const { entries } = this;
     this.#forgetTime(key);

@@ -184,7 +184,7 @@ t.test('a map or a prefix is cleared in pieces, once for each key, and watchers 
   const keys = ['a', ...Array.from({ length: 1200 }, (_, i) => `b/${i}`), 'c'];
   await client.map('cleared2').put('b/1', 1);
   const after = await map.transact({ changes: keys.map((key) => ({ key, value: 1, ttlMs: 600_000 })) });
-  await t.rejects(map.clear(''), { code: 'BAD_COMMAND' }, 'an empty prefix may be a mistake');
+  await t.rejects(map.clear(''), { code: 'BAD_OPTION' }, 'an empty prefix may be a mistake');
   await t.rejects(map.clear('b/', { ifLock: { name: 'nobody', token: 1 } }), { code: 'CONFLICT' });
   t.equal(await map.clear('b/', { idempotencyKey: 'clear' }), 1200);
   const watch = map.watch('', { after });

@@ -107,10 +107,12 @@ export function announceCode(context: WorkerContext): () => Promise<void> {
   const { store, definition } = context;
   const { version, hash } = definition;
   const rollCall = new RollCall(store, definition);
-  const entry = { name: store.name, key: VERSIONS + version, value: true, ttlMs: VERSION_TTL_MS };
   // Older code must not take over the runs because of an outage, in which this worker could not renew its entry.
   const renew = (): Promise<number> =>
-    new ReplicatedMap(store.calls, store.name).put(entry.key, true, { ttlMs: VERSION_TTL_MS, isKept: true });
+    new ReplicatedMap(store.calls, store.name).put(VERSIONS + version, true, {
+      ttlMs: VERSION_TTL_MS,
+      isKept: true,
+    });
   const endLooking = repeatedly(context, async (isOver) => {
     try {
       await rollCall.look();
