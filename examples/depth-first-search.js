@@ -7,24 +7,15 @@ const COLUMNS = [0, 1, 2, 3, 4, 5];
 const isSafe = (board, column) =>
   board.every((other, row) => other !== column && Math.abs(other - column) !== board.length - row);
 
-async function search(worker) {
-  const own = client.stack(`boards/${worker}`);
-  await own.create();
-  while ((await client.counter('open').get()) > 0) {
-    if ((await own.size()) === 0) await client.stack('boards').move(own, { waitMs: 100 });
-    await client.transaction(async (tx) => {
-      const board = await tx.stack(own.name).pop();
-      if (board === undefined) return;
-      const columns = COLUMNS.filter((column) => isSafe(board, column));
-      if (board.length === COLUMNS.length) tx.stack('solutions').push(board);
-      for (const column of columns) tx.stack('boards').push([...board, column]);
-      tx.counter('open').add(columns.length - 1);
-    });
-  }
-}
+const expand = (board, context) =>
+  client.transaction((tx) => {
+    tx.ack(context); // deletes the board in the commit that stores its successors
+    if (board.length === COLUMNS.length) tx.stack('solutions').push(board);
+    for (const column of COLUMNS) if (isSafe(board, column)) tx.stack('boards').push([...board, column]);
+  });
 
-await client.counter('open').add(1);
-await client.stack('boards').push([]);
-await Promise.all(['a', 'b', 'c'].map(search));
+const boards = client.stack('boards');
+await boards.push([]);
+await Promise.all([1, 2, 3].map(() => boards.work(expand, { untilEmpty: true })));
 console.log(await client.stack('solutions').size()); // 4
 await close();

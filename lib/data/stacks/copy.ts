@@ -62,13 +62,12 @@ function* popAll(source: CopySource, name: string, count: number): Generator<Uin
   }
 }
 
-function deletionOf([op, given, count, dropsEmpty, countsRemoved]: Elements): Deletion | null {
+function deletionOf([op, given, count, , countsRemoved]: Elements): Deletion | null {
   const name = String(given);
   if (op === StackOp.trim) {
     // A worker has finished a value, which is no more a mistake than a pop. Each has another name, so even as routine
     // deletions they would push the user's own trims out of the list.
-    if (count === 1 && dropsEmpty === true && countsRemoved === true && parseTakenName(name) !== null)
-      return null;
+    if (count === 1 && countsRemoved === true && parseTakenName(name) !== null) return null;
     const whyFinal = 'values cannot be put back below the top of a stack';
     return {
       text: `trim ${name} ${countsRemoved === true ? 'by ' : ''}${String(count)}`,

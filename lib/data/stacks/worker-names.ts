@@ -99,6 +99,8 @@ export class WorkerNames {
   readonly stack: string;
   readonly failed: string;
   readonly takenPrefix: string;
+  /** Unlike `takenPrefix`, it leaves out most stacks of other kinds of consumers. */
+  readonly workersPrefix: string;
   readonly lockPrefix: string;
 
   /** @throws TypeError, RangeError `BAD_OPTION` if no lock can be named after the stack */
@@ -115,6 +117,7 @@ export class WorkerNames {
     this.stack = stack;
     this.failed = failedNameOf(stack);
     this.takenPrefix = takenPrefixOf(stack);
+    this.workersPrefix = this.takenPrefix + ID_PREFIX;
     this.lockPrefix = lockPrefixOf(stack);
   }
 }

@@ -220,6 +220,58 @@ const working: Workload = {
   },
 };
 
+/** Each item passes through several handlers, each of which acknowledges it in the commit that pushes its next step. */
+const searching: Workload = {
+  name: 'stacks: a search until the stack is empty',
+  canEmbed: true,
+  steps: 4,
+  create() {
+    const ledger = new Ledger();
+    const search = (program: Program, client: Client, signal?: AbortSignal): Promise<void> =>
+      client.stack<[item: string, stepsLeft: number]>('s').work(
+        ([item, stepsLeft], context) =>
+          client.transaction((tx) => {
+            tx.ack(context);
+            if (stepsLeft > 0) tx.stack('s').push([item, stepsLeft - 1]);
+            else tx.stack('done').push(item);
+          }),
+        { untilEmpty: true, leaseMs: 2000, signal, onError: (error) => program.fail(error) },
+      );
+    return {
+      async main(program) {
+        const client = await program.connect();
+        await program.repeat(async () => {
+          let own!: string;
+          const { outcome } = await ledger.send(program, (item) => client.stack('s').push([(own = item), 2]));
+          const searched = await program.attempt(() => search(program, client, program.stopping));
+          const done = await program.attempt(() => unless('NOT_FOUND', client.stack<string>('done').range()));
+          const outcomes = [outcome, searched.outcome];
+          if (
+            done.outcome !== 'applied' ||
+            outcomes.some((one) => one !== 'applied') ||
+            program.stopping.aborted
+          )
+            return;
+          assert.ok(done.value?.includes(own), `a worker has ended before ${own} was done`);
+          program.progress();
+        });
+      },
+      async verify(program) {
+        const client = await program.connect();
+        await search(program, client);
+        const { done = [], ...others } = await contentsOf(client);
+        assert.deepEqual(
+          Object.keys(others).filter((name) => name !== 'locks'),
+          ['s'],
+        );
+        for (const item of done as string[]) ledger.receive(program, item);
+        ledger.check();
+        await Promise.all([client.stack('s').drop(), client.stack('done').drop()]);
+      },
+    };
+  },
+};
+
 /** Each program keeps an undo history of its own, and compares it with arrays. The values fill several slabs. */
 const history: Workload = {
   name: 'stacks: a bounded history',
@@ -273,5 +325,6 @@ export const workloads: readonly Workload[] = [
   ...apiNames.flatMap((name) => [waiting(name), keyed(name), moving(name)]),
   ...rawApiNames.map(hangingUp),
   working,
+  searching,
   history,
 ];

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { isCausedBy } from '../../../client/outage.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { faultOf, withFault } from '../../../client/whose-fault.ts';
 import { describeFailure } from '../../../util/describe-failure.ts';
@@ -48,19 +49,6 @@ export function timeLimitError(): CordwoodError {
   return jobTimeout('the job took longer than its time limit');
 }
 
-/**
- * Whether a handler has failed because Cordwood could not serve it for now: there was no leader, something was full, a rate
- * held it back, its token was changed, or its lock lost. What a program has closed stays closed, so that is an outage only
- * if the worker `isStopping`, too: the next process will have it open.
- */
-export function isOutage(thrown: unknown, isStopping = true): boolean {
-  return isCausedBy(thrown, (error) => {
-    const fault = faultOf(error);
-    if (fault !== undefined) return fault !== 'program';
-    return error.code === 'CLOSED' ? isStopping : error.code === 'UNAUTHENTICATED' || isRetryable(error);
-  });
-}
-
 /** Whether a handler has used a client or node that the program has closed. */
 export function isOfClosedClient(thrown: unknown): boolean {
   return isCausedBy(thrown, (error) => error.code === 'CLOSED' && faultOf(error) === undefined);
@@ -87,24 +75,8 @@ export function hasStoppedWaiting(thrown: unknown): boolean {
   );
 }
 
-/** Programs wrap errors, so their causes count too. */
-function isCausedBy(thrown: unknown, matches: (error: CordwoodError) => boolean, depth = 0): boolean {
-  try {
-    // A call that was given the signal of a lock is aborted with the reason of that signal.
-    if (CordwoodError.is(thrown) && (thrown.code !== 'ABORTED' || !CordwoodError.is(thrown.cause)))
-      return matches(thrown);
-    if (typeof thrown !== 'object' || thrown === null || depth === MAX_DEPTH) return false;
-    const { cause, errors } = thrown as Record<string, unknown>;
-    const inner: unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];
-    return inner.every((one) => isCausedBy(one, matches, depth + 1));
-  } catch {
-    return false;
-  }
-}
-
 /** Longest description, in characters. Each takes up to three bytes. */
 const MAX_LENGTH = 1300;
-const MAX_DEPTH = 4;
 const MAX_FRAMES = 5;
 
 /** Returns what the cluster keeps of a failure: its description, and the first lines of its stack that fit. */

@@ -1,5 +1,5 @@
 import { clearTimeout, setTimeout } from 'node:timers';
-import { isOutage } from '../../queues/client/failure.ts';
+import { isOutage } from '../../../client/outage.ts';
 import type { WorkerContext } from './context.ts';
 
 export const PAUSE_MS = 5000;

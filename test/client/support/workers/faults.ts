@@ -178,6 +178,39 @@ export const FAULTS: Behaviours = {
       t.strictSame(errors, []);
     }),
 
+  "an outage of the handler's own call does not fail its value": (t, kind) =>
+    Scene.play(kind, async (scene, deployment) => {
+      await scene.add(numbers(4));
+      let client: Client | undefined;
+      const store = async (value: unknown): Promise<void> => {
+        client ??= await Client.connect({ addresses: deployment.addresses });
+        await sleep(1000);
+        await client.map('pages').put(String(value), true);
+      };
+      await scene.startWorker(store, { concurrency: 4, onError: ignore });
+      await scene.outage(12_000);
+      await deployment.sleep(30_000);
+      t.equal(await deployment.administer((own) => own.map('pages').count()), 4);
+      t.ok(await scene.isDone(4));
+    }),
+
+  'untilEmpty waits through an outage for the values of other workers': (t, kind) =>
+    Scene.play(kind, async (scene, deployment) => {
+      await scene.add(['a']);
+      const busy = await scene.startWorker(() => sleep(20_000), { untilEmpty: true });
+      const idle = await scene.startWorker(ignore, { untilEmpty: true });
+      await scene.outage(8000);
+      await deployment.sleep(10_000);
+      t.strictSame([busy.hasEnded, idle.hasEnded], [false, false]);
+      await deployment.until('both have ended', () => busy.hasEnded && idle.hasEnded, 5000);
+      t.strictSame([scene.runs, await scene.isDone(1)], [['a'], true]);
+    }),
+
+  'untilEmpty ends at once if nothing was ever added': (t, kind) =>
+    Scene.play(kind, async (scene) => {
+      t.ok((await scene.startWorker(ignore, { untilEmpty: true })).hasEnded);
+    }),
+
   'a handler that ends during an outage runs once': (t, kind) =>
     Scene.play(kind, async (scene, deployment) => {
       await scene.add(['a', 'b']);

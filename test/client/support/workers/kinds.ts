@@ -16,6 +16,7 @@ export interface SharedOptions {
   readonly leaseMs?: number;
   readonly closeGraceMs?: number;
   readonly signal?: AbortSignal;
+  readonly untilEmpty?: boolean;
   readonly onError?: (error: unknown) => unknown;
 }
 

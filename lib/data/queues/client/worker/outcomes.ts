@@ -1,4 +1,5 @@
-import { isOutage, isUnrecoverable } from '../failure.ts';
+import { isOutage } from '../../../../client/outage.ts';
+import { isUnrecoverable } from '../failure.ts';
 
 /*
  * The rule for attempts: one counts only if this job's handler ran and failed, or took its worker down. The cluster

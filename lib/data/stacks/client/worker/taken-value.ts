@@ -1,3 +1,5 @@
+import type { Attempt } from '../../../transactions/client/attempt.ts';
+import { Stacks } from '../../operations.ts';
 import type { StackHandlerContext } from './work-options.ts';
 import type { WorkerLease } from './worker-lease.ts';
 
@@ -8,6 +10,12 @@ export class TakenValue<Value> {
   /** `leaving`: the value is being deleted or moved, and nothing that its handler does later has an effect. */
   stage: 'taking' | 'running' | 'leaving' = 'taking';
   value: Value | undefined = undefined;
+  /** Of the value's bytes; set only while the worker has returned values to recognize, or when it returns this one. */
+  checksum: number | undefined = undefined;
+  /** How often the worker had returned the value when its handler began. */
+  returns = 0;
+  /** `attempted`: a transaction with `tx.ack` has run, and may have deleted the value. */
+  ack: 'none' | 'attempted' | 'committed' = 'none';
   /** Why the handler should stop; undefined if it may continue. */
   stopReason: unknown = undefined;
   /** Created when the handler asks for its signal, because that takes longer than everything else that a value needs. */
@@ -61,13 +69,27 @@ export class TakenValue<Value> {
 
 /** Shows a handler only its signal. */
 export class HandlerContext implements StackHandlerContext {
-  readonly #taken: StackHandlerContext;
+  readonly #taken: TakenValue<unknown>;
 
-  constructor(taken: StackHandlerContext) {
+  constructor(taken: TakenValue<unknown>) {
     this.#taken = taken;
   }
 
   get signal(): AbortSignal {
     return this.#taken.signal;
+  }
+
+  /** See `Transaction.ack`. Only one take ever fills the value's stack, so if that has a value, it is this one. */
+  static ack(context: HandlerContext, attempt: Attempt): void {
+    const taken = context.#taken;
+    const { name } = taken;
+    attempt.handle('ack', name, () => {
+      attempt.require(Stacks.expect, { name, size: 1 });
+      // A transaction cannot drop the emptied stack. The worker does, or whoever recovers its values.
+      attempt.change(Stacks.trim, { name, keep: 1, countsRemoved: true });
+      attempt.afterCommit.push(() => void (taken.ack = 'committed'));
+      if (taken.ack === 'none') taken.ack = 'attempted';
+      return context;
+    });
   }
 }

@@ -4,6 +4,7 @@ import { CLOSE_GRACE_MS } from '../../../../client/shutdown.ts';
 import {
   callback,
   checkOptions,
+  flag,
   MAX_TIMER_MS,
   type Rules,
   signal,
@@ -15,7 +16,7 @@ import { MIN_TTL_MS } from '../../../locks/client/lock.ts';
 import { DEFAULT_LEASE_MS, MAX_LEASE_MS } from '../../../locks/operations.ts';
 import { WorkerNames } from '../../worker-names.ts';
 
-/** The second argument of a handler of `stack.work`. */
+/** The second argument of a handler of `stack.work`. Pass it to `tx.ack` to delete the value in a transaction. */
 export interface StackHandlerContext {
   /**
    * Aborts when the worker has lost its lease, or when its client closes and the grace period is nearly over. If the handler
@@ -36,13 +37,19 @@ export interface StackWorkOptions<Value = unknown> {
   /** Stops taking values. Values that were already taken are finished. A handler that returns early because of it has succeeded. */
   readonly signal?: AbortSignal | undefined;
   /**
+   * Stops the worker once the stack is empty and no worker has a value in progress, both at one moment. The values of dead workers
+   * count until they have been recovered and handled. Failed values do not count.
+   */
+  readonly untilEmpty?: boolean | undefined;
+  /**
    * How long `close` of the client or its node waits for running handlers and `onError`. Then it moves the handlers' values back.
    * Their signals abort when a fifth of this period remains, and a handler that uses its signal then gets the full period again.
    * Default 3 s.
    */
   readonly closeGraceMs?: number | undefined;
   /**
-   * Called with the error of a handler, after the move of its value to `NAME/failed`. `value` is undefined if it could not be
+   * Called with the error of a handler, after the move of its value to `NAME/failed`, or after `tx.ack` has deleted it.
+   * `value` is undefined if it could not be
    * decoded. If the callback throws or rejects, `work` rejects with that error. Default: a warning of the process.
    */
   readonly onError?: ((error: unknown, value: Value | undefined) => unknown) | undefined;
@@ -55,14 +62,18 @@ export interface WorkSettings<Value> {
   readonly concurrency: number;
   readonly leaseMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly untilEmpty: boolean;
   readonly closeGraceMs: number;
   readonly onError: (error: unknown, value: Value | undefined) => unknown;
+  /** Differs from `onError` only in its default. */
+  readonly onErrorAfterAck: WorkSettings<Value>['onError'];
 }
 
 const RULES: Rules<StackWorkOptions> = {
   concurrency: wholeNumber(1),
   leaseMs: wholeNumber(MIN_TTL_MS, MAX_LEASE_MS),
   signal,
+  untilEmpty: flag,
   closeGraceMs: wholeNumber(0, MAX_TIMER_MS),
   onError: callback,
 };
@@ -78,21 +89,25 @@ export function workSettings<Value>(
   refuseGeneratorFunction('the handler', handler);
   checkOptions(options, RULES);
   const names = new WorkerNames(name);
-  const warn = (error: unknown): void =>
-    process.emitWarning(
-      `a handler has failed, so its value moves to ${JSON.stringify(names.failed)}: ${describeFailure(error)}`,
-      {
-        code: 'CORDWOOD_VALUE_FAILED',
-        detail: 'Pass an onError callback to work() to handle these errors yourself.',
-      },
-    );
   return {
     names,
     handler,
     concurrency: options.concurrency ?? 1,
     leaseMs: options.leaseMs ?? DEFAULT_LEASE_MS,
     signal: options.signal,
+    untilEmpty: options.untilEmpty ?? false,
     closeGraceMs: options.closeGraceMs ?? CLOSE_GRACE_MS,
-    onError: inOwnContext(options.onError ?? warn),
+    onError: inOwnContext(
+      options.onError ?? warnOf(`, so its value moves to ${JSON.stringify(names.failed)}`),
+    ),
+    onErrorAfterAck: inOwnContext(options.onError ?? warnOf(' after tx.ack had deleted its value')),
   };
+}
+
+function warnOf(consequence: string): (error: unknown) => void {
+  return (error) =>
+    process.emitWarning(`a handler has failed${consequence}: ${describeFailure(error)}`, {
+      code: 'CORDWOOD_VALUE_FAILED',
+      detail: 'Pass an onError callback to work() to handle these errors yourself.',
+    });
 }

@@ -1,0 +1,33 @@
+import { CordwoodError } from '../../protocol/errors.ts';
+import { isRetryable } from './retry.ts';
+import { faultOf } from './whose-fault.ts';
+
+const MAX_DEPTH = 4;
+
+/**
+ * Whether a handler has failed because Cordwood could not serve it for now: there was no leader, something was full, a rate
+ * held it back, its token was changed, or its lock lost. What a program has closed stays closed, so that is an outage only
+ * if the worker `isStopping`, too: the next process will have it open.
+ */
+export function isOutage(thrown: unknown, isStopping = true): boolean {
+  return isCausedBy(thrown, (error) => {
+    const fault = faultOf(error);
+    if (fault !== undefined) return fault !== 'program';
+    return error.code === 'CLOSED' ? isStopping : error.code === 'UNAUTHENTICATED' || isRetryable(error);
+  });
+}
+
+/** Programs wrap errors, so their causes count too. */
+export function isCausedBy(thrown: unknown, matches: (error: CordwoodError) => boolean, depth = 0): boolean {
+  try {
+    // A call that was given the signal of a lock is aborted with the reason of that signal.
+    if (CordwoodError.is(thrown) && (thrown.code !== 'ABORTED' || !CordwoodError.is(thrown.cause)))
+      return matches(thrown);
+    if (typeof thrown !== 'object' || thrown === null || depth === MAX_DEPTH) return false;
+    const { cause, errors } = thrown as Record<string, unknown>;
+    const inner: unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];
+    return inner.every((one) => isCausedBy(one, matches, depth + 1));
+  } catch {
+    return false;
+  }
+}
