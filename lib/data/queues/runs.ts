@@ -6,7 +6,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import { type RunOptions, sendOperation } from '../../operations/run-operation.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 import { jobFailed, Queues, resultLost } from './operations.ts';
-import { nextTimeOf, ruleOf, type SentRule, warningOf } from './recurrence/recurrence.ts';
+import { nextTimeOf, ruleOf, type SentRule } from './recurrence/recurrence.ts';
 
 /** With `waitMs`, the answer waits until the job is done or has failed permanently. */
 export async function job(
@@ -47,5 +47,5 @@ export async function schedule(client: Client, fields: Fields, call: RunOptions)
     throw malformed((error as Error).message);
   }
   const { nextMs } = (await sendOperation(client, Queues.schedule, { ...fields, rule }, call))!;
-  return { nextMs: nextTimeOf(rule, nextMs as number | null), warning: warningOf(rule) };
+  return { nextMs: nextTimeOf(rule, nextMs as number | null) };
 }

@@ -57,10 +57,9 @@ export const scheduleOperations: Readonly<
       maxIdleMs,
     ],
     answers: integer('nextMs', { isNullable: true }),
-    yields: [integer('nextMs'), optional(text('warning'))],
-    shows: 'name=schedule nextMs warning',
-    text: ({ nextMs, warning }) =>
-      new Date(nextMs as number).toISOString() + (warning === undefined ? '' : `\t${warning as string}`),
+    yields: [integer('nextMs')],
+    shows: 'name=schedule nextMs',
+    text: ({ nextMs }) => new Date(nextMs as number).toISOString(),
     http: 'PUT /v1/queues/:name/schedules/:schedule',
     command: 'queue schedule <name> <schedule> <value>',
     at: AS_JSON,

@@ -240,7 +240,7 @@ t.test('a bulk may be larger than a request, and a job or a result may not', asy
   t.match(await queue.getJob('13'), { returnvalue: `not stored: ${error.message}`, attemptsStarted: 1 });
 });
 
-t.test('the failure that follows a refused completion is refused, whatever renews the lock', async (t) => {
+t.test('the failure that follows a refused completion is refused', async (t) => {
   const { connection, using } = await start(t);
   const queue = using(new Queue('q', { connection }));
   const worker = using(new Worker('q', null, { connection }));
@@ -250,9 +250,6 @@ t.test('the failure that follows a refused completion is refused, whatever renew
     await job.extendLock('token', 0);
     const refusal = await job.moveToCompleted('done', 'token').catch((error: unknown) => error);
     t.match(refusal, { message: /^Missing lock/ });
-    // The same token holds the job again, as after a change of leader under rules 1.
-    await job.moveToWait('0');
-    await worker.getNextJob('token');
     await t.rejects(job.moveToFailed(refusal as Error, 'token'), /^Missing lock/);
     t.equal(await job.getState(), 'active');
   }

@@ -38,10 +38,7 @@ export const bugs: readonly PairBug[] = [
   {
     name: 'a new leader revives the lock of a BullMQ job whose completion was refused',
     seenIn: 'here',
-    change: [
-      ['data/bullmq/state/worker-commands', 'holder === null && job.token !== null', 'false'],
-      ['data/bullmq/client/lost-locks', 'result === Refusal.noLock', 'false'],
-    ],
+    change: [['data/bullmq/state/worker-commands', 'holder === null && job.token !== null', 'false']],
     file: BULLMQ,
     workload: 'BullMQ: jobs that outlast their locks',
     event: 'leader killed',

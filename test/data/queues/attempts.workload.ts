@@ -4,7 +4,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../lib/built-in/client.ts';
 import type { Job } from '../../../lib/data/queues/client/job.ts';
 import type { WorkOptions } from '../../../lib/data/queues/client/work.ts';
-import { QueueLevel } from '../../../lib/data/queues/levels.ts';
 import { HandlerStarts } from '../../sim/pairs/handler-starts.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import type { Program } from '../../sim/pairs/program.ts';
@@ -96,8 +95,6 @@ const oracle = (kind: Kind): Workload => ({
       async main(program) {
         const client = await program.connect();
         const queue = client.queue<string>('q');
-        // The rule needs the new level, and this workload must not be what finalizes the upgrade.
-        while (client.partCalls.level('queue') < QueueLevel.attempts) await sleep(200);
         await program.insist(() => queue.pushMany(backlog, { ...ONCE, idempotencyKey: 'backlog' }));
         const key = kind.debounces === true ? program.unique() : undefined;
         const options = { ...ONCE, priority: 1, key, debounce: kind.debounces };

@@ -93,13 +93,7 @@ const bursts: Workload = {
       async main(program) {
         const queue = (await program.connect()).queue<string>('q');
         const { stopping: signal, rng } = program;
-        const limit = (): Promise<true | undefined> =>
-          unless(
-            'BAD_COMMAND',
-            queue.set({ groupMaxTaken: 1 }).then(() => true as const),
-          );
-        // A leader of an earlier release may not know the setting.
-        while ((await program.insist(limit)) === undefined) await sleep(200);
+        await program.insist(() => queue.set({ groupMaxTaken: 1 }));
         const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
         const send = (group?: string): Promise<unknown> =>
           ledger.send(program, (value) => queue.push(value, { group }));

@@ -211,8 +211,9 @@ t.test('delays may be fractions or past, times may be dates, and a paused queue 
   });
   await call('POST', '/times/resume');
   t.match((await call('POST', '/times/take', { count: 9, waitMs: 1000 })).json, { jobs: { length: 4 } });
-  const { json } = await call('PUT', '/times/schedules/s', { cron: '*/90 * * * *', value: 1 });
-  t.match(json['warning'], /matches only the minute 0/);
+  const refusal = await call('PUT', '/times/schedules/s', { cron: '*/90 * * * *', value: 1 });
+  t.equal(refusal.status, 400);
+  t.match(JSON.stringify(refusal.json), /matches only the minute 0/);
 });
 
 t.test('keys, groups and reasons that are not ASCII come back as they were sent', async (t) => {

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../lib/built-in/client.ts';
 import type { Job } from '../../../lib/data/queues/client/job.ts';
-import { QueueLevel } from '../../../lib/data/queues/levels.ts';
 import { disturbedMs, HandlerStarts, pausesWithin } from '../../sim/pairs/handler-starts.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import type { ClusterEvent } from '../../sim/pairs/pair-run.ts';
@@ -60,7 +59,6 @@ const bounded: Workload = {
       async main(program) {
         const client = await program.connect();
         const { rng } = program;
-        while (client.partCalls.level('queue') < QueueLevel.runs) await sleep(200);
         const push = async (name: string): Promise<void> => {
           const maxRuns = [1, 2][Math.floor(rng.between(0, 4))];
           await client.queue<Order>('orders').push({ name, exports: rng.next() < 0.5, maxRuns }, { maxRuns });

@@ -99,7 +99,10 @@ t.test('so does an added step that fails before the place where the run was', as
   await deploy((run, step) => run.step('audit', bug, { added: true }).then(() => steps('charge')(run, step)));
   await clock.advance(DAY_MS);
   t.match(await flow.get('r'), { state: 'running', held: { reason: /a bug/ } });
-  t.has(await deploy(steps('charge')), WAITING);
+  await clock.advance(10);
+  const fixed: Code = (run, step) =>
+    run.step('audit', () => 0, { added: true }).then(() => steps('charge')(run, step));
+  t.has(await deploy(fixed), WAITING);
 });
 
 t.test('a run that crashes its workers is held', async (t) => {
@@ -241,9 +244,9 @@ t.test('an operator resumes or fails held runs, which do not expire', async (t) 
   await parked(flow);
   t.has(await deploy(steps('charge', 'mail')), WAITING);
   t.strictSame(effects, ['chrage', 'mail', 'charge']);
-  t.match(await deploy(steps('charge')), { held: { step: 'mail' } }, 'other steps stay protected');
+  t.match(await deploy(steps('mail')), { held: { step: 'charge' } }, 'other steps stay protected');
   t.equal(await flow.failAll(), 1);
-  await t.rejects(flow.result('r'), { code: 'RUN_FAILED', message: /"mail"/ });
+  await t.rejects(flow.result('r'), { code: 'RUN_FAILED', message: /"charge"/ });
   t.strictSame(await all(flow.held()), []);
   t.has(await deploy(steps('charge', 'mail')), WAITING, 'it can be retried');
 });

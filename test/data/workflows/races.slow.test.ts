@@ -84,7 +84,11 @@ t.test('no deployment changes the winner of run.race', async (t) => {
     'a step that is moved out',
   );
   const plain: Code = (run) => Promise.race([chain(run, 'b', 'b 2'), chain(run, 'a', 'a 1')]);
-  t.match(await redeployed(t, plain, race({ b: ['b', 'b 2'], a: ['a', 'a 1'] })), { name: 'a' }, 'was plain');
+  t.match(
+    await redeployed(t, plain, race({ b: ['b', 'b 2'], a: ['a', 'a 1'] }), 1),
+    { name: 'a' },
+    'was plain',
+  );
 });
 
 t.test('added steps do not change the winner of a Promise.race or Promise.any', async (t) => {

@@ -25,7 +25,8 @@ async function started(t: Test) {
     });
     const { stop } = working(t, next);
     await parked(flow);
-    if (resumes && (await flow.resume(id))) await parked(flow);
+    // A changed wait and a skipped step are two holds.
+    for (let left = resumes ? 2 : 0; left > 0 && (await flow.resume(id)); left--) await parked(flow);
     if (days > 0) await clock.advance(days * DAY_MS);
     await stop();
     return (await flow.get(id))!.held === undefined ? outcome : 'held';

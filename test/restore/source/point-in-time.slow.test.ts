@@ -2,7 +2,7 @@
 import { cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { Client, RaftNode } from '../../../lib/index.ts';
+import { Client, RaftNode, UnrecoverableError } from '../../../lib/index.ts';
 import { digestOf, newToken } from '../../../lib/server/access/identities.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { KEY } from '../../backup/support/memory-store.ts';
@@ -240,7 +240,7 @@ await t.test('a merge restores the runs of a workflow whole, and leaves live one
   const workflow = flows.workflow('echo', async (run, input: string) => {
     await run.waitFor('go');
     const stored = await run.step('store', () => input);
-    if (input === 'fails' && isBroken) throw new Error('broken');
+    if (input === 'fails' && isBroken) throw new UnrecoverableError('broken');
     const events = [];
     for (let event; (event = await run.waitFor('say')) !== 'end';) events.push(event);
     return [stored, ...events];

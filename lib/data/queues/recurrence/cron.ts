@@ -44,7 +44,7 @@ export class Cron {
   /** Whether it uses what came with level 3: seconds, ranges that wrap around, whole names, `?`, `L` or `#`. */
   isExtended = false;
   /** What is valid, but can hardly be meant. */
-  readonly warnings: string[] = [];
+  mistake: string | undefined;
   /** These three are sorted. */
   readonly #seconds: readonly number[];
   readonly #minutes: readonly number[];
@@ -171,10 +171,9 @@ export class Cron {
     const period = field === WEEKDAY ? 7 : field.most - field.least + 1;
     this.isExtended ||= to < from || range === '?';
     if (by > period)
-      this.warnings.push(
+      this.mistake ??=
         `"${part}" matches only the ${field.name} ${from}, because cron steps do not ` +
-          'carry over into the next cycle; for such an interval use everyMs',
-      );
+        'carry over into the next cycle; for such an interval use everyMs';
     const values: number[] = [];
     for (let value = from; value <= (to < from ? to + period : to); value += by)
       values.push(field.least + ((value - field.least) % period));

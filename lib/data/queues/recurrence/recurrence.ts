@@ -18,7 +18,7 @@ export type Recurrence =
 /** A `Recurrence` as it is sent. */
 export type SentRule = number | string | readonly [cron: string, tz: string];
 
-/** Further shorthands. Earlier replicas refuse them, so they are never sent. */
+/** Further shorthands. Replicas do not know them, so they are never sent. */
 const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ['@midnight', '@daily'],
   ['@annually', '@yearly'],
@@ -29,7 +29,7 @@ const SYNONYMS: ReadonlyMap<string, string> = new Map([
 
 /**
  * Converts the rule of a schedule to the form in which it is sent. Its zone is checked here, because replicas may
- * disagree about which zones exist.
+ * disagree about which zones exist. So are likely mistakes, which replicas must accept when they replay a log.
  */
 export function ruleOf({
   cron,
@@ -43,25 +43,38 @@ export function ruleOf({
   if ((cron === undefined) === (everyMs === undefined))
     throw badArgument(new TypeError('a schedule needs either everyMs or cron, but not both'));
   const known = typeof cron === 'string' ? (SYNONYMS.get(cron.trim().toLowerCase()) ?? cron) : cron;
+  if (known !== undefined) checkSteps(known);
   if (tz === undefined) return known ?? everyMs!;
   if (known === undefined) throw badArgument(new TypeError('only a schedule with cron can have a time zone'));
-  if (typeof tz !== 'string' || plan({ cron: new Cron('@daily'), zone: tz }, 0) === UNPLANNED)
-    throw badArgument(
-      new RangeError(`${JSON.stringify(tz).slice(0, 100)} is not a time zone such as Europe/Berlin`),
-    );
+  checkZone(tz);
   return [known, tz];
 }
 
 /** Abbreviations that mean the same everywhere. */
 const UNAMBIGUOUS = /^(utc|uct|gmt|[cemw]et)$/i;
 
-/** Says what can only be a mistake in a rule that the cluster has accepted; undefined if there is nothing. */
-export function warningOf(rule: SentRule): string | undefined {
-  if (typeof rule === 'number') return undefined;
-  const [cron, tz] = typeof rule === 'string' ? [rule] : rule;
-  if (tz === undefined || !/^[a-z]{3}$/i.test(tz) || UNAMBIGUOUS.test(tz)) return new Cron(cron).warnings[0];
+function checkZone(tz: string): void {
+  if (typeof tz !== 'string' || plan({ cron: new Cron('@daily'), zone: tz }, 0) === UNPLANNED)
+    throw badArgument(
+      new RangeError(`${JSON.stringify(tz).slice(0, 100)} is not a time zone such as Europe/Berlin`),
+    );
+  if (!/^[a-z]{3}$/i.test(tz) || UNAMBIGUOUS.test(tz)) return;
   const { timeZone } = new Intl.DateTimeFormat('en-US', { timeZone: tz }).resolvedOptions();
-  return `the time zone "${tz}" is ambiguous, and is interpreted as ${timeZone}; use a location name, such as Europe/London`;
+  throw badArgument(
+    new RangeError(
+      `the time zone "${tz}" is ambiguous: use the name of a location. A stored schedule with this zone runs in ${timeZone}`,
+    ),
+  );
+}
+
+function checkSteps(cron: string): void {
+  let mistake: string | undefined;
+  try {
+    ({ mistake } = new Cron(cron));
+  } catch {
+    // The cluster refuses an expression that is invalid.
+  }
+  if (mistake !== undefined) throw badArgument(new RangeError(mistake));
 }
 
 /** Returns the time of the next job, given the answer to `schedule`. For a new rule with a zone, that answer is nil. */

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { Cron } from '../../../../lib/data/queues/recurrence/cron.ts';
-import { warningOf } from '../../../../lib/data/queues/recurrence/recurrence.ts';
+import { ruleOf } from '../../../../lib/data/queues/recurrence/recurrence.ts';
 
 const next = (text: string, after: string): string | null => {
   const timeMs = new Cron(text).next(Date.parse(after));
@@ -88,7 +88,7 @@ t.test('an invalid cron expression is refused, and the error names the wrong fie
   t.end();
 });
 
-t.test('only what earlier versions refuse needs level 3', async (t) => {
+t.test('only what earlier levels refuse needs level 3', async (t) => {
   const old = ['0 8-18/2 * * mon-fri', '5/20 * 1,15 may 0-7', '@daily'];
   const added = ['* * * * * *', '0 22-2 * * *', '0 0 ? * *', '0 0 L * *', '0 0 * * 1#1', '0 0 * june *'];
   t.strictSame(
@@ -97,10 +97,12 @@ t.test('only what earlier versions refuse needs level 3', async (t) => {
   );
 });
 
-t.test('what can only be a mistake gets a warning', async (t) => {
-  t.match(warningOf('*/90 * * * *'), /matches only the minute 0/);
-  t.match(warningOf(['0 */36 * * *', 'UTC']), /matches only the hour 0/);
-  t.match(warningOf(['@daily', 'BST']), /ambiguous, and is interpreted as Asia\/Dhaka/);
-  for (const rule of [5000, '*/60 */24 * * *', ['@daily', 'CET'], ['@daily', 'Europe/London']] as const)
-    t.equal(warningOf(rule), undefined);
+t.test('what can only be a mistake is refused, and still replays', async (t) => {
+  const refused = (message: RegExp) => ({ code: 'BAD_OPTION', message });
+  t.throws(() => ruleOf({ cron: '*/90 * * * *' }), refused(/matches only the minute 0/));
+  t.throws(() => ruleOf({ cron: '0 */36 * * *', tz: 'UTC' }), refused(/matches only the hour 0/));
+  t.throws(() => ruleOf({ cron: '@daily', tz: 'BST' }), refused(/ambiguous.*Asia\/Dhaka/));
+  t.doesNotThrow(() => new Cron('*/90 * * * *'));
+  t.equal(ruleOf({ cron: '*/60 */24 * * *' }), '*/60 */24 * * *');
+  for (const tz of ['CET', 'Europe/London']) t.strictSame(ruleOf({ cron: '@daily', tz }), ['@daily', tz]);
 });

@@ -1,7 +1,5 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import type { Client } from '../../../../lib/client/client.ts';
-import { previewJobs } from '../../../../lib/data/queues/job-preview.ts';
 import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { Queues } from '../../../../lib/data/queues/operations.ts';
 import { MAX_ATTEMPTS } from '../../../../lib/data/queues/state/attempts/job-record.ts';
