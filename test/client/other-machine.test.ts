@@ -152,28 +152,8 @@ t.test('a machine without the part for a request says which to add', async (t) =
   await client.close();
 });
 
-t.test('a node that does not name its machine in the welcome is asked for it', async (t) => {
-  const cluster = await FakeCluster.start();
-  const node = cluster.node(1);
-  node.onFrame = (frame, link) => {
-    if (frame.kind !== Kind.status) link.answer(frame);
-    else
-      link.respond(frame.requestId, Status.ok, encodeValue({ id: 1, role: 'leader', machine: 'counters' }));
-  };
-  const client = await Client.connect({ addresses: cluster.addresses });
-  for (const request of stackRequests(client)) await t.rejects(request, refusal);
-  t.strictSame(cluster.applied, []);
-  t.ok(await client.send([2, 'jobs', 1]).then(() => true));
-  await client.close();
-  await cluster.close();
-});
-
 t.test('nothing is refused if the machine cannot be known', async (t) => {
   const cluster = await FakeCluster.start();
-  cluster.node(1).onFrame = (frame, link) => {
-    if (frame.kind === Kind.status) link.respond(frame.requestId, Status.unsupported);
-    else link.answer(frame);
-  };
   const client = await Client.connect({ addresses: cluster.addresses });
   t.equal(await client.stack('jobs').push(1), 1);
   t.notOk(CordwoodError.is(client.whyNot('stacks')));

@@ -100,6 +100,8 @@ t.test('if the session is full, a command is repeated with a new number until it
     'and tells the cluster that nobody waits for the old one',
   );
   await using clocked = new ClockedClient({ timeoutMs: 100 });
+  // Only unordered commands get this status.
+  clocked.serveUnrelatedCallers();
   await clocked.stack('a').push(1);
   clocked.requests.refuseWith = Status.sessionFull;
   await rejectsInTime(t, clocked, clocked.stack('a').push(2), 'SESSION_FULL');

@@ -40,7 +40,7 @@ t.test('reads that any node can answer do not wait for calls that need a leader'
   const waiting = [
     client.stack('a').size(given),
     client.stack('a').size({ ...given, level: 'bounded' }),
-    client.stack('a').push(2, given),
+    client.stack('b').push(2, given),
     client.admin.remove(9, given),
   ];
   for (const call of waiting) call.catch(() => {});

@@ -55,7 +55,7 @@ t.test('commands do not overtake earlier ones that still go through a follower',
   await follower.until(() => held.length === 2);
   await takeOver();
   const after = [client.stack('a').push(3), client.stack('a').push(4)];
-  t.equal(await client.stack('a').size(), 1, 'reads do not wait');
+  t.equal(await client.stack('b').size(), 1, 'reads of other names do not wait');
   t.equal(leader.seen(Kind.command).length, 0);
   held[0]!();
   t.equal(await before[0], 2);

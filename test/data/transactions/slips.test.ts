@@ -65,14 +65,14 @@ t.test('a forgotten await is caught by the changes before it, or by those after 
       .get('apple')
       .then(() => setImmediate());
   };
-  await t.rejects(client.transaction(unproven, { strict: true }), { code: 'BAD_COMMAND' });
+  await t.rejects(client.transaction(unproven), { code: 'BAD_COMMAND' });
   t.strictSame(
     [await client.map('slip').count(), await client.transaction((tx) => tx.stack('slip').size())],
     [0, 0],
   );
 });
 
-t.test('with strict, so is one whose answer the transaction knows already', async (t) => {
+t.test('so is one whose answer the transaction knows already', async (t) => {
   type Step = (tx: Transaction) => unknown;
   const get: Step = (tx) => tx.map('stock').get('apple');
   const cases: Record<string, [before: Step, read: Step]> = {
@@ -93,7 +93,7 @@ t.test('with strict, so is one whose answer the transaction knows already', asyn
       throw new Error('came to its end');
     };
     await t.rejects(
-      client.transaction(async (tx) => sum(tx, false), { strict: true }),
+      client.transaction(async (tx) => sum(tx, false)),
       { code: 'BAD_COMMAND' },
       name,
     );
@@ -104,38 +104,35 @@ t.test('with strict, so is one whose answer the transaction knows already', asyn
   }
 });
 
-t.test('a read under way that nothing depends on only causes a warning', async (t) => {
-  await client.stack('harmless').pushMany([1, 2, 3]);
+t.test('any pending read fails the transaction, and one that is awaited late does not', async (t) => {
   const apples = (tx: Transaction) => tx.map('stock').get('apple');
-  const { left } = await client.transaction((tx) => ({ left: apples(tx) }));
-  t.equal(await left, 5);
-  t.equal(await client.transaction((tx) => Promise.race([apples(tx), Promise.resolve('cached')])), 'cached');
-  await client.transaction((tx) => {
-    void tx.stack('harmless').pop();
-    void tx.stack('harmless').pop();
-    tx.counter('harmless').add();
-  });
-  // The loser needs several queries.
-  await client.transaction((tx) => {
-    for (let i = 0; i < 200; i++) tx.map('harmless').put(`${i}`, i);
-  });
+  const check = async (tx: Transaction): Promise<void> => {
+    await apples(tx);
+  };
+  const slips: Record<string, (tx: Transaction) => unknown> = {
+    'a check without await': (tx) => void check(tx),
+    'a result': (tx) => ({ left: apples(tx) }),
+    'the loser of a race': (tx) => Promise.race([apples(tx), Promise.resolve('cached')]),
+  };
+  for (const [name, slip] of Object.entries(slips))
+    for (const options of [undefined, { strict: false }]) {
+      const work = (tx: Transaction): unknown => {
+        tx.counter('pending').add();
+        return slip(tx);
+      };
+      await t.rejects(
+        client.transaction(work, options),
+        { code: 'BAD_COMMAND', outcome: 'not_applied' },
+        name,
+      );
+    }
   await client.transaction(async (tx) => {
-    await Promise.race([apples(tx), tx.map('harmless').count()]);
-    tx.counter('harmless').add();
+    const reads = [apples(tx), tx.map('stock').count()];
+    await Promise.race(reads);
+    tx.counter('pending').add();
+    await Promise.all(reads);
   });
-  await client.transaction(async (tx) => {
-    await Promise.race([setImmediate(), tx.map('harmless').count()]);
-    tx.counter('harmless').add();
-  });
-  t.strictSame([await client.stack('harmless').size(), await client.counter('harmless').get()], [1, 3]);
-  for (const read of [apples, async (tx: Transaction) => Number(await apples(tx))])
-    for (const isNeeded of [false, true])
-      await client.transaction(async (tx) => {
-        const left = read(tx);
-        tx.counter('one branch').add(isNeeded ? Number(await left) : 1);
-      });
-  t.equal(await client.counter('one branch').get(), 12);
-  t.match(warnings.splice(0), [/reads were still pending/]);
+  t.strictSame([await client.counter('pending').get(), warnings], [1, []]);
 });
 
 t.test('timeoutMs ends a function that never lets the event loop turn', async (t) => {

@@ -4,8 +4,8 @@ import { AntiEntropy, type AntiEntropyDeps } from '../../../../lib/data/crdts/se
 import { emptyCrdts, type StoredCrdts } from '../../../../lib/data/crdts/service/crdt-files.ts';
 import { MergedKind } from '../../../../lib/data/crdts/operations.ts';
 import { encodeDrop, replicaId } from '../../../../lib/data/crdts/state/index.ts';
-import { MERGED } from '../../../../lib/machine/features.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { PeerKind } from '../../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../../protocol/peer/peer-frame.ts';
 
 /** One of two nodes, whose frames and timers wait for the test. */
@@ -18,7 +18,6 @@ function nodeOf(id: number) {
     id,
     core: { config: { members: [{ id }, { id: peer }] } },
     connected: new Set([peer]),
-    registry: { supports: (_id: number, feature: unknown) => feature === MERGED },
     runtime: {
       now: () => 0,
       timer: (_ms: number, run: () => void) => {
@@ -27,7 +26,11 @@ function nodeOf(id: number) {
       },
     },
     transport: {
-      send: (_to: number, _lane: number, parts: Uint8Array[]) => sent.push(Buffer.concat(parts)) > 0,
+      // Probes test the connection, and say nothing about the data.
+      send: (_to: number, _lane: number, parts: Uint8Array[]) => {
+        const frame = Buffer.concat(parts);
+        return peerFrameKind(frame, 0) !== PeerKind.mergedProbe && sent.push(frame) > 0;
+      },
       flush: ignore,
     },
   } as unknown as AntiEntropyDeps;
