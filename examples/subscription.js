@@ -14,7 +14,7 @@ async function charge(card, key, tries) {
   charges.add(key);
 }
 
-// With `strict`, a bug or a careless deployment holds a run until the code is right.
+// A bug or a careless deployment holds a run until the code is right.
 const options = { keepMs: 90 * DAY_MS };
 const subscription = client.workflow('subscription', options, async (run, { card }) => {
   const mail = (text) => run.transaction(text, (tx) => tx.queue('mail').push({ to: run.id, text }));

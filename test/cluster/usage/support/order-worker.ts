@@ -7,14 +7,14 @@ const [release, effects, ...addresses] = process.argv.slice(2) as [string, strin
 const client = await Client.connect({ addresses, connectTimeoutMs: 120_000 });
 
 /** It has one attempt, so a kill that counted would fail the run. Its result names the call that has produced it. */
-function step(run: WorkflowRun, name: string): Promise<string> {
+function step(run: WorkflowRun, name: string, added?: true): Promise<string> {
   const work = async (): Promise<string> => {
     const call = `${process.pid}-${Math.random()}`;
     await sleep(Math.random() * 50);
     appendFileSync(effects, `ran ${run.id} ${name} ${call}\n`);
     return call;
   };
-  return run.step(name, work, { maxTries: 1 }).then((call) => {
+  return run.step(name, work, { maxTries: 1, added }).then((call) => {
     appendFileSync(effects, `got ${run.id} ${name} ${call}\n`);
     return call;
   });
@@ -38,11 +38,14 @@ async function before(run: WorkflowRun): Promise<unknown> {
   return packed;
 }
 
-/** It has reordered two steps, removed a step and a wait, and added a step and a sleep. */
+/** It has added a step for all runs, and a sleep. Only old runs keep a step, and a wait that now has a timeout. */
 async function after(run: WorkflowRun): Promise<unknown> {
+  const isOld = run.lowestVersion < 2;
+  await Promise.all([step(run, 'fraud-check', true), step(run, 'charge')]);
+  if (isOld) await step(run, 'fax');
   await stock(run);
-  await Promise.all([step(run, 'fraud-check'), step(run, 'charge')]);
   const packed = await run.waitFor('packed');
+  if (isOld) await run.waitFor('countersigned', { timeoutMs: 0, added: true });
   await run.sleep('cool-off', 200);
   await run.child('ship', shipping, run.id);
   return packed;
