@@ -55,7 +55,7 @@ t.test('commands do not overtake earlier ones that still go through a follower',
   await follower.until(() => held.length === 2);
   await takeOver();
   const after = [client.stack('a').push(3), client.stack('a').push(4)];
-  t.equal(await client.stack('b').size(), 1, 'reads of other names do not wait');
+  t.equal(await client.stack('a').size({ level: 'local' }), 1, 'other queues do not wait');
   t.equal(leader.seen(Kind.command).length, 0);
   held[0]!();
   t.equal(await before[0], 2);
@@ -82,7 +82,7 @@ t.test('a connection that ends during a switch returns its commands in order', a
   await follower.until(() => held.length === 2);
   await takeOver();
   const after = client.stack('a').push(3);
-  t.equal(await client.stack('a').size(), 1);
+  t.equal(await client.stack('a').size({ level: 'local' }), 1);
   follower.dropAll();
   t.strictSame(await Promise.all([...before, after]), [2, 3, 4]);
   t.strictSame(seqs(cluster), [1, 2, 3, 4]);
