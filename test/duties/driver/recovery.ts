@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import type { Config, EntryId, Index, NodeId, Term } from '../../../lib/core/types.ts';
+import { announcedFeatures } from '../../../lib/node/members/activation.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { ageMarkPath, writeAgeMark } from '../../../lib/log/recovery/age-mark.ts';
@@ -168,7 +169,7 @@ export const recoveryCases: readonly DutyCase[] = [
     },
     async 'a founder that has met other nodes does not continue alone'() {
       const founder = await Rig.start({ cluster: ['127.0.0.1:1'] });
-      founder.connect(2, { configIndex: 9, features: founder.driver.options.features });
+      founder.connect(2, { configIndex: 9, features: announcedFeatures(founder.driver.options.features) });
       assert.equal((await LOSSES['vote file'](founder)).core.quarantined, true);
     },
     async "a leader's answer to an earlier process ends no quarantine"() {

@@ -14,6 +14,7 @@ import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { LogEvents } from '../../../lib/log/log-store.ts';
+import { REVISIONS } from '../../../lib/machine/features.ts';
 import type { Driver } from '../../../lib/node/driver/driver.ts';
 import { RaftNode, startNode } from '../../../lib/node/node.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
@@ -106,9 +107,11 @@ export class Rig {
       rig.watch.attach((rig.driver = driver));
       return (rig.node = Reflect.construct(RaftNode, [driver]) as RaftNode);
     };
-    const starting = startNode(all, construct, { services: [] }, async (_, __, events) =>
-      rig.#environment(events),
-    );
+    const starting = startNode(all, construct, { services: [] }, async (_, resolved, events) => {
+      // The logs of the cases have no entry that activates levels, so the node must not wait for one.
+      Object.assign(resolved, { features: [REVISIONS] });
+      return rig.#environment(events);
+    });
     await Promise.all([starting, rig.steps.run(0)]);
     for (const peer of [2, 3]) rig.connect(peer);
     await rig.run();
