@@ -77,7 +77,8 @@ export const readCases: readonly DutyCase[] = [
       const answer = rig.top();
       await rig.run(TIMEOUT_MS / 4);
       await rig.heartbeat(1, 4).run();
-      assert.equal(rig.messages('readRequest').length, 2);
+      // The repeat takes both lanes.
+      assert.equal(rig.messages('readRequest').length, 3);
       rig.events.onDown(2, Lane.control);
       const unsent = rig.top();
       await rig.run();
