@@ -1,4 +1,4 @@
-// A node of 0.11.0 refuses the library's pops of large values as `busy` while its memory is short.
+// What a client does while its node refuses a pop as `busy`.
 import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
@@ -40,7 +40,7 @@ t.test('a pop of the library that finds no memory does not run, and keeps the or
     client.stack('s').pop(),
     client.stack('s').push(4),
   ]);
-  await until('the push', async () => (await client.stack('s').size()) === 3);
+  await until('the push', async () => (await client.stack('s').size({ level: 'local' })) === 3);
   node.isShort = false;
   t.strictSame(await pipeline, [3, 3, 1, 2]);
 });
@@ -52,9 +52,9 @@ t.test('a client renews its leases while its pop is refused', async (t) => {
   const job = (await client.queue('q').take())!;
   const popped = client.stack('s').pop();
   await until('the refusal', () => node.refusals > 0);
-  await client.stack('s').size();
+  await client.stack('s').size({ level: 'local' });
   await job.extend();
-  t.equal(await client.stack('s').size(), 1, 'the pop is still waiting');
+  t.equal(await client.stack('s').size({ level: 'local' }), 1, 'the pop is still waiting');
   node.isShort = false;
   t.equal(await popped, 'value');
 });

@@ -32,6 +32,17 @@ t.test('a transaction outlasts an outage that ends a plain read', async (t) => {
   t.equal(await cluster.settle(client.map('stock').get('apple')), 2);
 });
 
+t.test('so does a commit that cannot be sent, but not beyond the timeout of its transaction', async (t) => {
+  const { cluster, client } = await withoutQuorum();
+  await t.rejects(cluster.settle(client.map('stock').get('apple')));
+  const count = (timeoutMs: number) => client.transaction((tx) => tx.counter('sold').add(), { timeoutMs });
+  const patient = count(60_000);
+  await t.rejects(cluster.settle(count(7000)), { code: 'NO_LEADER', outcome: 'not_applied' });
+  cluster.network.heal();
+  await cluster.settle(patient);
+  t.equal(await cluster.settle(client.counter('sold').get()), 1);
+});
+
 t.test('a longer outage ends it and its reads, and is not blamed on the program', async (t) => {
   const { cluster, client } = await withoutQuorum();
   const error = await cluster.settle(sell(client, 10_000).catch((error: unknown) => error as CordwoodError));
