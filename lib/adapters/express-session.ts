@@ -78,6 +78,8 @@ export class SessionStore extends session.Store {
   readonly #writes: OwnWrites;
   /** By stored key: when the session expires, as of its latest read. A write through this store removes the entry. */
   readonly #endsMs = new Map<string, number>();
+  /** The objects that stand for a stored session, with the revision at which they were loaded. */
+  readonly #loaded = new WeakMap<object, { readonly id: string; readonly revision: number }>();
 
   constructor(options: SessionStoreOptions) {
     super();
@@ -94,8 +96,21 @@ export class SessionStore extends session.Store {
   ): Promise<SessionData | null | undefined> {
     return answer(done, async () => {
       const entry = await this.#read(id);
-      return entry === undefined ? null : this.#serializer.parse(entry.value[0]);
+      if (entry === undefined) return null;
+      const data = await this.#serializer.parse(entry.value[0]);
+      if (Object(data) === data) this.#loaded.set(data, { id, revision: entry.revision });
+      return data;
     });
+  }
+
+  /** @internal express-session copies what `get` has returned into the object that it saves later. */
+  override createSession(
+    ...[request, data]: Parameters<session.Store['createSession']>
+  ): ReturnType<session.Store['createSession']> {
+    const created = super.createSession(request, data);
+    const origin = this.#loaded.get(data);
+    if (origin !== undefined) this.#loaded.set(created, origin);
+    return created;
   }
 
   #read(id: string): Promise<MapEntry<Stored<string>> | undefined> {
@@ -118,8 +133,24 @@ export class SessionStore extends session.Store {
     await this.#writes.write(id, () => execute().finally(forget));
   }
 
+  /** Saves a session. One that was loaded is saved only if it still exists, so that a slow request cannot undo a logout. */
   set(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
-    return answer(done, () => this.#write(id, () => this.#save(id, data)));
+    return answer(done, async () => {
+      const save = this.#saverOf(id, data);
+      const origin = this.#loaded.get(data);
+      if (origin?.id !== id) return this.#write(id, save);
+      return this.#update(id, async () => {
+        let revision: number | undefined = origin.revision;
+        while (revision !== undefined && !(await save(revision).then(() => true, unlessConflict)))
+          revision = (await this.#map.entry(storedKey(id)))?.revision;
+      });
+    });
+  }
+
+  /** An update is both a read, which follows earlier writes, and a write, which later reads follow. */
+  #update(id: string, execute: () => Promise<void>): Promise<void> {
+    const updated = this.#writes.read(id, execute);
+    return this.#write(id, () => updated);
   }
 
   /** For @fastify/session: like `set`, but fails with `ENOENT` if the session has ended or was regenerated. */
@@ -139,24 +170,18 @@ export class SessionStore extends session.Store {
           });
         if (entry === undefined || (stored?.__fastifySessionMetadata?.generation ?? id) !== generation)
           throw Object.assign(new Error('the session has ended, or was regenerated'), { code: 'ENOENT' });
-        if (await this.#save(id, data, entry.revision).then(() => true, unlessConflict)) return;
+        if (await this.#saverOf(id, data)(entry.revision).then(() => true, unlessConflict)) return;
       }
     };
-    return answer(done, () => {
-      // This is both a read, which follows earlier writes, and a write, which later reads follow.
-      const replaced = this.#writes.read(id, replace);
-      return this.#write(id, () => replaced);
-    });
+    return answer(done, () => this.#update(id, replace));
   }
 
-  async #save(id: string, data: SessionData, ifRevision?: number): Promise<void> {
+  /** Returns a function that saves the session as it is now. */
+  #saverOf(id: string, data: SessionData): (ifRevision?: number) => Promise<unknown> {
     const leftMs = this.#leftMs(data);
-    if (leftMs > 0)
-      await putOrForget(this.#map, id, this.#serializer.stringify(data), {
-        ttlMs: lifetime(leftMs),
-        ...givenOf({ ifRevision }),
-      });
-    else await this.#map.delete(storedKey(id), givenOf({ ifRevision }));
+    if (!(leftMs > 0)) return (ifRevision) => this.#map.delete(storedKey(id), givenOf({ ifRevision }));
+    const text = this.#serializer.stringify(data);
+    return (ifRevision) => putOrForget(this.#map, id, text, givenOf({ ttlMs: lifetime(leftMs), ifRevision }));
   }
 
   /**

@@ -12,17 +12,19 @@ import { HASHED, originalKey, type Stored, storedKey, storedName } from './share
  * The two stores may instead be a cache and the durable store behind it. So a store deletes another store's entry only if
  * that entry has a time to live or is in a map with a budget, and never if it was written with `cache: false`.
  *
- * Reads never fall back to the other place: version 0.5.0 has left values there that were deleted since.
+ * Reads never fall back to the other place, because a value there may have been deleted since.
  */
 
 export type KeyvMap = ReplicatedMap<Stored<unknown>>;
 type KeyvEntry = MapEntry<Stored<unknown>>;
 
-/** Keyv 6 puts this between the namespace and the key, unless the store handles namespaces itself. */
-export const SEPARATOR = '::';
-const SHARED_MAP = 'keyv:keyv';
-/** A prefixed key does not say where its namespace ends, so this many separators are tried. */
-const MAX_SEPARATORS = 4;
+const SEPARATOR = '::';
+export const SHARED_MAP = 'keyv:keyv';
+/**
+ * Precedes the JSON of a key that belongs to the default namespace although it contains the separator. Readers that do not
+ * know the mark skip it as white space.
+ */
+const OF_DEFAULT = ' ';
 const KEPT_ENTRIES =
   'a Keyv store has kept entries that another store with the same namespace has written, because they have no time to live, ' +
   'or were written with cache: false. If the two stores are unrelated, give the cache its own namespace. If a deployment has ' +
@@ -35,6 +37,41 @@ export function budgetMapOf(namespace: string | undefined): string {
   return name === SHARED_MAP ? name + SEPARATOR : name;
 }
 
+/** Returns what the keys of a namespace begin with in the shared map. */
+export function sharedPrefixOf(namespace: string | undefined): string {
+  return namespace ? namespace + SEPARATOR : '';
+}
+
+/** Adds the mark that an entry of the shared map needs, if any. `key` includes its prefix. */
+export function withOwner(
+  entry: Stored<unknown>,
+  key: string,
+  namespace: string | undefined,
+): Stored<unknown> {
+  if (namespace || !key.includes(SEPARATOR)) return entry;
+  const marked = OF_DEFAULT + JSON.stringify(key);
+  return entry[2] === undefined ? [entry[0], marked] : [entry[0], marked, entry[2]];
+}
+
+/** For an entry of the shared map. Without the mark, a key with the separator belongs to a named namespace. */
+export function isInNamespace(entry: KeyvEntry, namespace: string | undefined): boolean {
+  if (entry.value[1]?.startsWith(OF_DEFAULT) === true) return !namespace;
+  const key = originalKey(entry);
+  return namespace ? key.startsWith(namespace + SEPARATOR) : !key.includes(SEPARATOR);
+}
+
+/** Deletes the matching entries of a namespace from the shared map. */
+export async function clearShared(
+  map: KeyvMap,
+  namespace: string | undefined,
+  matches: (entry: KeyvEntry) => boolean,
+): Promise<void> {
+  const prefix = sharedPrefixOf(namespace);
+  // Long keys are stored as hashes.
+  for (const stored of !namespace ? [''] : storedKey(prefix) === prefix ? [prefix, HASHED] : [HASHED])
+    await deleteWhere(map, stored, (entry) => isInNamespace(entry, namespace) && matches(entry));
+}
+
 /** The entries that a store would use under Keyv 6 if `maxBytes` were added or removed. */
 export class OtherLayout {
   readonly #client: Client;
@@ -44,19 +81,15 @@ export class OtherLayout {
   }
 
   /** For a store without a budget, which has just sent `change`. Resolves to whether an entry was deleted. */
-  async deleteFromBudgets(key: string, change: Promise<unknown>): Promise<boolean> {
-    const parts = key.split(SEPARATOR);
+  async deleteFromBudget(
+    namespace: string | undefined,
+    key: string,
+    change: Promise<unknown>,
+  ): Promise<boolean> {
+    const map = this.#map(budgetMapOf(namespace));
     // Only stores with a budget use this map, so the entry need not be read.
-    if (parts.length === 1)
-      return this.#map(budgetMapOf(undefined)).delete(storedKey(key)).catch(unlessUnauthorized);
-    const deletions: Promise<boolean>[] = [];
-    for (let i = 1; i < parts.length && i <= MAX_SEPARATORS; i++) {
-      const [namespace, rest] = [parts.slice(0, i).join(SEPARATOR), parts.slice(i).join(SEPARATOR)];
-      // Keyv 5 uses the same map with or without a budget, and gives its keys this prefix.
-      const hasBudget = !rest.startsWith(`${namespace}:`);
-      deletions.push(this.#invalidate(budgetMapOf(namespace), rest, hasBudget, change));
-    }
-    return (await Promise.all(deletions)).includes(true);
+    if (namespace === undefined) return map.delete(storedKey(key)).catch(unlessUnauthorized);
+    return this.#invalidate(map, key, (entry) => mayDeleteFromBudget(entry, namespace), change);
   }
 
   /** For a store with a budget, which has just sent `change`. Resolves to whether an entry was deleted. */
@@ -65,46 +98,37 @@ export class OtherLayout {
     key: string,
     change: Promise<unknown>,
   ): Promise<boolean> {
-    const shared = namespace ? namespace + SEPARATOR + key : key;
-    return isInNamespace(shared, namespace) && this.#invalidate(SHARED_MAP, shared, false, change);
+    const matches = (entry: KeyvEntry): boolean => isInNamespace(entry, namespace) && mayDelete(entry, false);
+    return this.#invalidate(this.#map(SHARED_MAP), sharedPrefixOf(namespace) + key, matches, change);
   }
 
   async #invalidate(
-    name: string,
+    map: KeyvMap,
     key: string,
-    hasBudget: boolean,
+    matches: (entry: KeyvEntry) => boolean,
     change: Promise<unknown>,
   ): Promise<boolean> {
     // A read can overtake a write, and would then miss the entry of a replica that writes at the same time.
     // Without a quorum, the caller gets the error of its change, and must not wait for a second timeout.
     if (!(await change.then(() => true, isRefusal))) return false;
-    const map = this.#map(name);
     const entry = await map.entry(storedKey(key)).catch(unlessUnauthorized);
-    if (!entry || !mayDelete(entry, hasBudget)) return false;
+    if (!entry || !matches(entry)) return false;
     return deleteUnchanged(map, entry).catch(unlessUnauthorized);
   }
 
-  async clearDefaultBudget(): Promise<void> {
-    await this.#map(budgetMapOf(undefined)).clear().catch(unlessUnauthorized);
+  async clearBudget(namespace: string | undefined): Promise<void> {
+    const map = this.#map(budgetMapOf(namespace));
+    const cleared =
+      namespace === undefined
+        ? map.clear()
+        : deleteWhere(map, '', (entry) => mayDeleteFromBudget(entry, namespace));
+    await cleared.catch(unlessUnauthorized);
   }
 
   async clearShared(namespace: string | undefined): Promise<void> {
-    const prefix = namespace + SEPARATOR;
-    const matches = (entry: KeyvEntry): boolean =>
-      isInNamespace(originalKey(entry), namespace) && mayDelete(entry, false);
-    // Long keys are stored as hashes.
-    for (const stored of !namespace ? [''] : storedKey(prefix) === prefix ? [prefix, HASHED] : [HASHED])
-      await deleteWhere(this.#map(SHARED_MAP), stored, matches).catch(unlessUnauthorized);
-  }
-
-  /** Yields the keys of a namespace that has a budget, with the prefix that they would have without one. */
-  async *budgetKeys(namespace: string): AsyncGenerator<string, void> {
-    try {
-      for await (const entry of this.#map(budgetMapOf(namespace)).list())
-        yield namespace + SEPARATOR + originalKey(entry);
-    } catch (error) {
-      unlessUnauthorized(error);
-    }
+    await clearShared(this.#map(SHARED_MAP), namespace, (entry) => mayDelete(entry, false)).catch(
+      unlessUnauthorized,
+    );
   }
 
   #map(name: string): KeyvMap {
@@ -117,9 +141,9 @@ export function isRefusal(error: unknown): boolean {
   return isFull(error) || (CordwoodError.is(error) && error.code === 'TOO_LARGE');
 }
 
-/** For a key of the shared map. One with a separator may belong to a named namespace, so the default one never claims it. */
-function isInNamespace(key: string, namespace: string | undefined): boolean {
-  return namespace ? key.startsWith(namespace + SEPARATOR) : !key.includes(SEPARATOR);
+/** Keyv 5 uses the same map with or without a budget, and gives its keys this prefix. */
+function mayDeleteFromBudget(entry: KeyvEntry, namespace: string): boolean {
+  return mayDelete(entry, !originalKey(entry).startsWith(`${namespace}:`));
 }
 
 /** Whether an entry that another store may have written can be deleted. Warns if it cannot. */

@@ -1,7 +1,7 @@
 import { badArgument, type ErrorCode } from '../../protocol/errors.ts';
 import { Status } from '../../protocol/constants.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
-import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { NodeId } from '../core/types.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import {
@@ -18,6 +18,7 @@ import { ClusterScenario, type Actor, type ClusterScenarioResult } from './clust
 import type { SequentialModel } from './checks/linearizability.ts';
 import { type FaultName, faultNames } from './cluster/nemesis.ts';
 import { errorCodes } from './expected-errors.ts';
+import { decodeOrKeep } from '../machine/shared/answer-value.ts';
 
 /** A replica that has just applied a command. */
 export interface Replica {
@@ -204,7 +205,7 @@ function replicaOf(machine: StateMachine, node: NodeId, index: number): Replica 
       const status = machine.query(bytes, 0, bytes.length, out);
       const answer = out.buffer.subarray(0, out.position);
       if (status !== Status.ok) throw new Error(`the query is refused: ${Buffer.from(answer).toString()}`);
-      return decodeValue(answer, 0, answer.length);
+      return decodeOrKeep(answer, 0, answer.length);
     },
   };
 }

@@ -71,14 +71,15 @@ t.test('under Keyv 6, a cache deletes no durable entry of a store with the same 
     [underKeyv6({ cache: false }, own), DAY_MS],
   ] as const)
     for (const key of ['ann', PAGE]) {
+      durable.namespace = 'same';
       await cache.set(key, 'outdated');
-      await durable.set(`same::${key}`, 'only copy', ttlMs);
+      await durable.set(key, 'only copy', ttlMs);
       t.equal(await cache.get(key), undefined);
       for (const change of [() => cache.set(key, 'copy'), () => cache.delete(key), () => cache.clear()]) {
         await change();
-        t.equal(await durable.get(`same::${key}`), 'only copy');
+        t.equal(await durable.get(key), 'only copy');
       }
-      await durable.delete(`same::${key}`);
+      await durable.delete(key);
     }
 });
 
@@ -87,9 +88,7 @@ t.test('a store under Keyv 6 deletes no durable entry of Keyv 5 with the same na
   const plain = new Keyv(new KeyvCordwood(client), { namespace });
   const declared = new Keyv(new KeyvCordwood(client, { cache: false }), { namespace, useKeyPrefix: false });
   await Promise.all([plain.set('a', 1), plain.set('expiring', 2, DAY_MS), declared.set('b', 3, DAY_MS)]);
-  const newer = underKeyv6();
-  for await (const [key] of newer.iterator(namespace))
-    if (key.startsWith(`${namespace}::`)) await newer.delete(key);
+  await Object.assign(underKeyv6(), { namespace }).clear();
   t.strictSame([await plain.get(['a', 'expiring']), await declared.get('b')], [[1, undefined], 3]);
 });
 
@@ -121,28 +120,26 @@ t.test('a budget evicts nothing from a namespace that a store with cache: false 
 
 t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the others', async (t) => {
   const [plain, limited] = [underKeyv6(), underKeyv6({ maxBytes: 1500 })];
-  const others = ['users::ann', `users::${PAGE}`];
-  for (const key of ['own', ...others]) await plain.set(key, 1);
+  const users = Object.assign(underKeyv6(), { namespace: 'users' });
+  await plain.set('own', 1);
+  for (const key of ['ann', PAGE]) await users.set(key, 1);
   for (const key of 'abc') await limited.set(key, PAGE);
   await limited.clear();
-  const warnings = t.capture(process, 'emitWarning');
   await plain.clear();
-  t.match(warnings.args(), [{ 1: { code: 'CORDWOOD_KEYV_CLEAR' } }]);
   t.equal((await plain.iterator().next()).done, true);
-  t.strictSame(await plain.deleteMany(['own', ...others]), [false, true, true]);
-  t.strictSame(['has' in plain, 'has' in limited], [false, true]);
+  t.strictSame(await users.deleteMany(['own', 'ann', PAGE]), [false, true, true]);
 });
 
 t.test('the budget of the default namespace of Keyv 5 evicts nothing from those of Keyv 6', async (t) => {
-  const others = underKeyv6();
+  const others = Object.assign(underKeyv6(), { namespace: 'users' });
   const limited = new KeyvCordwood(client, { maxBytes: 2500 });
-  for (const key of ['users::ann', `users::${PAGE}`]) await others.set(key, 1);
+  for (const key of ['ann', PAGE]) await others.set(key, 1);
   await new KeyvCordwood(client).set('existing', PAGE);
   await limited.set('own::a', PAGE);
-  await others.set('users::bob', 1);
+  await others.set('bob', 1);
   const own = [PAGE, 'b', 'own::c', 'd'];
   for (const key of own) await limited.set(key, PAGE);
-  t.strictSame(await others.deleteMany(['users::ann', `users::${PAGE}`, 'users::bob']), [true, true, true]);
+  t.strictSame(await others.deleteMany(['ann', PAGE, 'bob']), [true, true, true]);
   const left: string[] = [];
   for await (const [key] of limited.iterator()) left.push(key);
   t.strictSame(left, ['d', 'own::c']);
@@ -160,26 +157,15 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
   t.test(
     `under Keyv 6, replicas with and without maxBytes invalidate each other in ${namespace}`,
     async (t) => {
-      const [plain, limited] = [underKeyv6(), Object.assign(underKeyv6({ maxBytes: 1e6 }), { namespace })];
-      const prefix = namespace === undefined ? '' : `${namespace}::`;
-      // Keyv 6 adds the prefix for a store that does not handle namespaces, and clears a namespace key by key.
-      const prefixed = {
-        get: (key: string) => plain.get(prefix + key),
-        set: (key: string, value: unknown, ttlMs?: number) => plain.set(prefix + key, value, ttlMs),
-        delete: (key: string) => plain.delete(prefix + key),
-        deleteMany: (keys: string[]) => plain.deleteMany(keys.map((key) => prefix + key)),
-        async clear() {
-          if (namespace === undefined) return plain.clear();
-          for await (const [key] of plain.iterator(namespace))
-            if (key.startsWith(prefix)) await plain.delete(key);
-        },
-      };
-      await plain.set('unrelated::k', 1);
+      const prefixed = Object.assign(underKeyv6(), { namespace });
+      const limited = Object.assign(underKeyv6({ maxBytes: 1e6 }), { namespace });
+      const unrelated = Object.assign(underKeyv6(), { namespace: 'unrelated' });
+      await unrelated.set('k', 1);
       for (const [reader, writer] of [
         [prefixed, limited],
         [limited, prefixed],
       ] as const)
-        for (const key of ['pear', PAGE])
+        for (const key of ['pear', 'x::y', PAGE])
           for (const change of [
             () => writer.set(key, 50),
             () => writer.delete(key),
@@ -191,26 +177,33 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
             await change();
             t.equal(await reader.get(key), undefined);
           }
-      t.equal(await plain.get('unrelated::k'), 1);
+      t.equal(await unrelated.get('k'), 1);
     },
   );
 
-t.test('programs of version 0.4.0 can pass other options, and assign capabilities', async (t) => {
-  const warnings = t.capture(process, 'emitWarning');
-  class Subclass extends KeyvCordwood {
-    constructor() {
-      super(client, { namespace: 'ignored' } as KeyvCordwoodOptions);
-      Object.assign(this, { capabilities: { ttl: true } });
-    }
-  }
-  const store = new Subclass();
-  t.match(warnings.args(), [[/ignores the option namespace/, { code: 'CORDWOOD_IGNORED_OPTION' }]]);
-  t.strictSame(Reflect.get(store, 'capabilities'), { ttl: true });
-  const keyv = new Keyv(store, { namespace: 'subclass' });
-  await keyv.set('a::b', 1);
-  t.equal(await client.map('keyv:subclass').count(), 1);
-  await keyv.clear();
-  t.equal(await client.map('keyv:subclass').count(), 0);
+t.test('under Keyv 6, clear and iterator cover exactly the keys of their namespace', async (t) => {
+  const inNamespace = (namespace?: string, options?: KeyvCordwoodOptions): KeyvCordwood =>
+    Object.assign(underKeyv6(options), { namespace });
+  const [unnamed, named] = [inNamespace(), inNamespace('shop')];
+  const keysOf = async (store: KeyvCordwood): Promise<string[]> => {
+    const keys: string[] = [];
+    for await (const [key] of store.iterator()) keys.push(key);
+    return keys.sort();
+  };
+  const own = ['plain', 'shop::cart', `shop::${PAGE}`];
+  await unnamed.clear();
+  // The form in which Keyv 6 itself prefixes keys.
+  await client.map('keyv:keyv').put('shop::stored', ['value']);
+  for (const key of own) await unnamed.set(key, 1);
+  t.strictSame([await keysOf(unnamed), await keysOf(named)], [own, ['stored']]);
+  await unnamed.clear();
+  t.strictSame([await unnamed.get('shop::cart'), await named.get('stored')], [undefined, 'value']);
+
+  await unnamed.set('shop::cart', 1);
+  await inNamespace('shop', { cache: false }).set('durable', 1);
+  t.capture(process, 'emitWarning');
+  await named.clear();
+  t.strictSame([await keysOf(unnamed), await keysOf(named)], [['shop::cart'], ['durable']]);
 });
 
 t.test("a write does not overtake the burst of the same client's other store", async (t) => {

@@ -124,40 +124,29 @@ t.test('a new server accepts sockets when the others count it, or when it has wa
   t.ok((await replica(slow(new Promise(() => undefined)), 10)).socket.connected);
 });
 
-t.test(
-  'with durable: false, events use the log only while a server of an earlier version is listed',
-  async (t) => {
-    const start = (durable: boolean): ReturnType<typeof replica> =>
-      replica(undefined, 60_000, { key: 'direct', durable });
-    const [one, two] = await Promise.all([start(false), start(false)]);
-    const revision = async (): Promise<number> => (await client.map('any').pages().next()).value!.revision;
-    const isLogged = async (): Promise<boolean> => {
-      const [before, count] = [await revision(), two.heard.length];
-      one.server.emit('number', count);
-      await until('the event', () => two.heard.length > count);
-      return (await revision()) > before;
-    };
-    const before = await revision();
-    t.equal((await one.server.fetchSockets()).length, 2);
-    t.notOk(await isLogged());
-    t.equal(await revision(), before, 'handshakes are not written either');
+t.test('the results of fetchSockets never use the log, and events only with durable: true', async (t) => {
+  const start = (durable: boolean): ReturnType<typeof replica> =>
+    replica(undefined, 60_000, { key: 'direct', durable });
+  const [one, two] = await Promise.all([start(false), start(false)]);
+  const revision = async (): Promise<number> => (await client.map('any').pages().next()).value!.revision;
+  const before = await revision();
+  t.equal((await one.server.fetchSockets()).length, 2);
+  one.server.emit('direct');
+  await until('the event', () => two.heard.length > 0);
+  t.equal(await revision(), before);
 
-    const listed = client.map('socket.io:direct#/');
-    await listed.put('version 0.4.0', null);
-    await until('events to use the log', isLogged);
-    await listed.delete('version 0.4.0');
-    await until('events to bypass it again', async () => !(await isLogged()));
-    t.strictSame(
-      two.heard,
-      two.heard.map((_, i) => ['number', i]),
-    );
-
-    const durable = await start(true);
-    for (const { server } of [one, durable])
-      t.strictSame(await server.timeout(10_000).emitWithAck('echo', 1), [1, 1, 1], 'the modes work together');
-    t.strictSame([...one.errors, ...two.errors, ...durable.errors], []);
-  },
-);
+  const durable = await start(true);
+  const logged = client.map<{ json?: string }>('topic:socket.io:direct#/').watch();
+  t.equal((await one.server.fetchSockets()).length, 3);
+  durable.server.emit('logged');
+  for await (const { value } of logged) {
+    t.notMatch(value?.json ?? '', /handshake/);
+    if (value?.json?.includes('logged') === true) break;
+  }
+  for (const { server } of [one, durable])
+    t.strictSame(await server.timeout(10_000).emitWithAck('echo', 1), [1, 1, 1], 'the modes work together');
+  t.strictSame([...one.errors, ...two.errors, ...durable.errors], []);
+});
 
 for (const durable of [true, false])
   t.test(

@@ -113,6 +113,36 @@ t.test('two servers share logins and a rate limit', async (t) => {
   t.equal(answers.filter(({ ok }) => ok).length, 10);
 });
 
+t.test('a slow request saves its session, unless that has ended meanwhile', async (t) => {
+  let meanwhile = (): Promise<unknown> => Promise.resolve();
+  const [slow, other] = (await Promise.all(
+    [1, 2].map(() => {
+      const store = new SessionStore({ client, prefix: 'slow' });
+      const app = express()
+        .use(session({ store, secret: 's', resave: false, saveUninitialized: false }))
+        .get('/in', (request, reply) => reply.json(Object.assign(request.session, { user: 'ann' })))
+        .get('/change', (request, reply) => reply.json(Object.assign(request.session, { page: 'other' })))
+        .get('/out', (request, reply) => request.session.destroy(() => reply.json({})))
+        .get('/me', (request, reply) => reply.json(request.session))
+        .get('/slow/:page', async (request, reply) => {
+          await meanwhile();
+          reply.json(Object.assign(request.session, request.params));
+        });
+      return serve(t, app);
+    }),
+  )) as [string, string];
+  const login = await fetch(`${slow}/in`);
+  await login.text();
+  const headers = { cookie: login.headers.get('set-cookie')!.split(';')[0]! };
+  const get = async (url: string): Promise<unknown> => (await fetch(url, { headers })).json();
+  meanwhile = () => get(`${other}/change`);
+  await get(`${slow}/slow/first`);
+  t.has(await get(`${other}/me`), { user: 'ann', page: 'first' });
+  meanwhile = () => get(`${other}/out`);
+  await get(`${slow}/slow/second`);
+  t.equal(await client.map('session:slow').count(), 0);
+});
+
 t.test('refunds never leave less than nothing', async (t) => {
   const store = new RateLimitStore({ client, prefix: 'refund' });
   store.init({ windowMs: 600_000.5 });

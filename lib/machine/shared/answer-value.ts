@@ -15,7 +15,7 @@ import { sentenceOf } from './refusals.ts';
  */
 export function decodeAnswerValue(status: number, bytes: Uint8Array, start: number, end: number): unknown {
   if (status !== Status.ok) throw machineError(status, bytes, start, end);
-  return start === end ? undefined : decodePlain(bytes, start, end);
+  return start === end ? undefined : decodeOrKeep(bytes, start, end);
 }
 
 /**

@@ -140,7 +140,7 @@ t.test('a clear is atomic, up to its limit', async (t) => {
   for (const prefix of ['', undefined])
     await t.rejects(
       client.transaction((tx) => tx.map('many').clear(prefix)),
-      { message: /omit it to delete all keys/ },
+      { message: /omit it to delete all keys|pass no argument/ },
     );
   await client.transaction((tx) => {
     tx.map('many').put('k gone', 1);

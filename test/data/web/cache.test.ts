@@ -126,19 +126,25 @@ t.test('a field that toJSON hides does not come out of the cache', async (t) => 
   });
 });
 
-t.test("without a majority, fetch uses the node's copy, or loads", async (t) => {
+t.test("without a majority, fetch loads, because the node's copy may be outdated", async (t) => {
   const simulation = new SimulatedCluster();
   const cache = simulation.client().cache('c', { ttlMs: 600_000 });
   void cache.set('kept', 1);
   void cache.set('expired', 1, { ttlMs: 4000 });
   await simulation.run(3000);
-  for (const node of simulation.nodes) if (node !== simulation.leader) node.crash(false);
+  const cut = simulation.followers[0]!.id;
+  const lenient = simulation.clientAt(cut).cache('c', { ttlMs: 600_000, maxStalenessMs: 60_000 });
+  const strict = simulation.clientAt(cut).cache('c', { ttlMs: 600_000, maxStalenessMs: 100 });
+  await simulation.settle(Promise.all([lenient.get('kept'), strict.get('kept')]));
+  for (const node of simulation.nodes) if (node.id !== cut) node.crash(false);
   await simulation.run(3000);
   const values: unknown[] = [];
   for (const key of ['kept', 'new', 'expired'])
     void cache.fetch(key, () => 'loaded').then((value) => values.push(value));
   await simulation.run(2500);
-  t.strictSame(values, [1, 'loaded', 'loaded']);
+  t.strictSame(values, ['loaded', 'loaded', 'loaded']);
+  t.equal(await simulation.settle(lenient.fetch('kept', () => 'loaded')), 1);
+  t.equal(await simulation.settle(strict.fetch('kept', () => 'loaded')), 'loaded');
 });
 
 t.test(

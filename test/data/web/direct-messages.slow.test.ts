@@ -120,13 +120,12 @@ t.test(
   },
 );
 
-t.test('drain waits for messages that change their path, but not for subscriptions', async (t) => {
+t.test('drain waits for messages, but not for subscriptions', async (t) => {
   await using client = Client.local(nodes[1]!);
   await using _ = await listen(client, 'drained');
   const topic = client.topic('drained', DIRECT);
   let published = 0;
-  for (const i of range(6))
-    void (i % 2 === 0 ? topic.publishThroughLog(i) : topic.publish(i)).then(() => published++);
+  for (const i of range(6)) void topic.publish(i).then(() => published++);
   await client.drain();
   t.equal(published, 6);
   let isDrained = false;
@@ -134,20 +133,6 @@ t.test('drain waits for messages that change their path, but not for subscriptio
   void client.drain().then(() => (isDrained = true));
   for (const _ of range(5)) await client.status();
   t.ok(isDrained, 'an idle subscription does not delay it');
-});
-
-t.test('a sender keeps its order when it changes from the log to direct messages', async (t) => {
-  await using listener = await listen(there, 'upgrade');
-  const topic = atLeader.topic('upgrade', DIRECT);
-  await Promise.all(range(20).map((i) => (i < 10 ? topic.publishThroughLog(i) : topic.publish(i))));
-  t.strictSame(await listener.upTo(19), range(20));
-});
-
-t.test('the client of a node that announces no direct messages uses the log', async (t) => {
-  await using client = Client.local(replacing(leader, { service: () => undefined }));
-  await using listener = await listen(client, 'old');
-  await Promise.all(range(100).map((i) => client.topic('old', DIRECT).publish(i)));
-  t.strictSame(await listener.upTo(99), range(100));
 });
 
 t.test('a subscriber that stops reading loses its backlog, and delays no other', async (t) => {

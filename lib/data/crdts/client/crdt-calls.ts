@@ -3,7 +3,7 @@ import { Kind, Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { MergedKindName } from '../operations.ts';
 import { MAX_RESPONSE_DEPTH, msgpackEnd } from '../../../../protocol/msgpack/msgpack-scan.ts';
-import { decodePlain } from '../../../machine/shared/answer-value.ts';
+import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { NotText } from '../../../machine/shared/operation-codec.ts';
 import type { CallMaker } from '../../../client/calls/call-maker.ts';
 import { type CallRoute, type Decode, Retry } from '../../../client/calls/call.ts';
@@ -86,7 +86,7 @@ export class CrdtCalls implements Calls {
     return (status, bytes, start, end) => {
       if (status !== Status.ok) return decode(status, bytes, start, end);
       const next = bytes[start] === PAIR ? msgpackEnd(bytes, start + 1, end, MAX_RESPONSE_DEPTH) : -1;
-      const unheard = next < 0 ? null : decodePlain(bytes, next, end);
+      const unheard = next < 0 ? null : decodeOrKeep(bytes, next, end);
       if (!Array.isArray(unheard))
         throw new CordwoodError('PROTOCOL_ERROR', 'the response is not a valid CRDT response');
       this.unheard = unheard as number[];

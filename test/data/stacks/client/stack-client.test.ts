@@ -48,7 +48,7 @@ t.test('list pages through all stacks', async (t) => {
   );
   await client.stack('other').create();
   const names: string[] = [];
-  for await (const { name, size } of client.list({ prefix: 's', pageSize: 10 })) {
+  for await (const { name, size } of client.stacks('s', { pageSize: 10 })) {
     names.push(name);
     t.equal(size, 1);
   }
