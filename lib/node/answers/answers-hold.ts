@@ -5,8 +5,9 @@ import { descend } from '../../machine/router.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { CommandCheck, NodeHold, RequestRefusal } from '../holds/node-hold.ts';
 
+/** Clients retry this, because most differences end within moments, when the faulty node stops or fetches another state. */
 const DIVERGED: RequestRefusal = {
-  status: Status.unsupported,
+  status: Status.busy,
   message:
     'the nodes disagree about this state machine, so its commands are refused: run cordwood explain for the next step',
 };

@@ -67,7 +67,7 @@ function rollOut(
 const divergedAndSettled: ClusterEvent = {
   name: 'replicas diverge, and are settled',
   losesNodes: true,
-  errors: ['UNSUPPORTED', 'TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN'],
+  errors: ['BUSY', 'TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN'],
   async happen(deployment, run) {
     const { nodes } = deployment;
     /** Stops the leader last, so that no other node answers in its place. Resolves to it. */
@@ -93,7 +93,7 @@ const divergedAndSettled: ClusterEvent = {
     );
     await run.hold(2 * STEP_MS);
     await deployment.administer(async (client) => {
-      const refusal = { code: 'UNSUPPORTED', message: /disagree/, outcome: 'not_applied' };
+      const refusal = { code: 'BUSY', message: /disagree/, outcome: 'not_applied' };
       await assert.rejects(client.send(['order', ['refused', true]]), refusal);
       await client.counter('other').add();
       await client.counter('other').delete();

@@ -61,7 +61,7 @@ t.test("divergence refuses only the commands of a user's machine", async (t) => 
     holdsWith({ refusesCommands: true }, { isStable }).commandCheck!(Uint8Array.of(1), 0, 1);
   t.equal(holdsWith({}).commandCheck, null);
   t.match(refusalFor(false), {
-    status: Status.unsupported,
+    status: Status.busy,
     message: /nodes disagree about this state machine/,
   });
   t.equal(refusalFor(true), null);

@@ -21,6 +21,7 @@ function fromDisk() {
   const applied: [index: number, stamp: number][] = [];
   const state = {
     appliedIndex: 0,
+    doubts: { isWatching: false },
     pager,
     numberByClock: () => undefined,
     applyEmpty: ({ index, timeMs }: { index: number; timeMs: number }) => applied.push([index, timeMs]),
@@ -99,6 +100,7 @@ t.test('two blocks of memory are enough to apply any number of entries from disk
   const applied: [index: number, stamp: number][] = [];
   const state = {
     appliedIndex: 0,
+    doubts: { isWatching: false },
     pager,
     numberByClock: () => undefined,
     applyEmpty: ({ index, timeMs }: { index: number; timeMs: number }) => applied.push([index, timeMs]),
@@ -160,6 +162,7 @@ t.test('a turn ends when applying has taken long, however small the entries are'
   const applied: number[] = [];
   const state = {
     appliedIndex: 0,
+    doubts: { isWatching: false },
     pager,
     numberByClock: () => undefined,
     applyEmpty: ({ index }: { index: number }) => {
