@@ -540,7 +540,7 @@ t.test('none of them gets the result of another', async (t) => {
   await deploy(paying('a', 'b'));
   t.match(await deploy(paying('b')), { held: { step: 'pay' } });
   t.strictSame(effects, ['a']);
-  t.has(await deploy(paying('b', 'a')), WAITING);
+  t.has(await deploy(paying('a', 'b')), WAITING);
   await flow.send('r', 'paid b');
   await flow.send('r', 'paid a');
   await flow.result('r');
