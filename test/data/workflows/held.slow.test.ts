@@ -565,7 +565,7 @@ t.test('a uuid keeps its value, also if another is added before it', async (t) =
   const code: Code = async (run) => (seen.add(await run.uuid()), run.waitFor('end'));
   await deploy(code);
   t.ok((await deploy((run, step) => run.uuid().then(() => code(run, step)))).held);
-  t.has(await deploy((run, step) => run.uuid('other').then(() => code(run, step))), WAITING);
+  t.has(await deploy((run, step) => run.uuid('other', { added: true }).then(() => code(run, step))), WAITING);
   t.match([...seen].join(), /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/);
 });
 

@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { MAX_PENDING_EVENTS, MAX_RUN_STEPS } from '../../../lib/data/workflows/limits.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
-import { DAY_MS, working } from './support/rig.ts';
+import { DAY_MS, heldFor, working } from './support/rig.ts';
 
 t.setTimeout(900_000);
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
@@ -13,7 +13,7 @@ async function inThousands(count: number, work: (i: number) => Promise<unknown>)
     await Promise.all(Array.from({ length: Math.min(1000, count - at) }, (_, i) => work(at + i)));
 }
 
-t.test('a long journal is replayed, emptied and removed, and one step too many fails the run', async (t) => {
+t.test('a long journal is replayed, emptied and removed, and one step too many holds the run', async (t) => {
   t.setTimeout(900_000);
   let calls = 0;
   const flow = client.workflow('long', { keepMs: DAY_MS }, async (run, steps: number): Promise<unknown> => {
@@ -25,7 +25,8 @@ t.test('a long journal is replayed, emptied and removed, and one step too many f
   const id = await flow.start(11_000);
   await until('it sleeps', async () => (await flow.queue.status())!.delayed === 1, 600_000);
   await clock.advance(3_600_000, { handlerMs: 600_000 });
-  await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: /at most 25000 steps.*continueAsNew/ });
+  t.match(await heldFor(flow, id, 600_000), /at most 25000 steps.*continueAsNew/);
+  await flow.fail(id);
   t.equal(calls, 11_000 + MAX_RUN_STEPS);
   t.equal(await client.map('workflow:long').count('run/'), 2 * MAX_RUN_STEPS + 2);
   await clock.advance(DAY_MS + 60_000, { handlerMs: 600_000 });
@@ -33,12 +34,12 @@ t.test('a long journal is replayed, emptied and removed, and one step too many f
   t.match(await flow.queue.status(), { failed: 0 });
 });
 
-t.test('results beyond the size of a journal fail the run', async (t) => {
+t.test('results beyond the size of a journal hold the run', async (t) => {
   const flow = client.workflow('large', async (run) => {
     for (let i = 0; ; i++) await run.step(`a ${i}`, () => Buffer.alloc(1_000_000));
   });
   working(t, flow);
-  await t.rejects(flow.result(await flow.start(null)), { code: 'RUN_FAILED', message: /64 MiB/ });
+  t.match(await heldFor(flow, await flow.start(null), 600_000), /64 MiB/);
 });
 
 t.test('an inbox is bounded, and a run that ends with a full one expires', async (t) => {

@@ -5,6 +5,7 @@ import { UnrecoverableError } from '../../../lib/client/index.ts';
 import { MapInTransaction } from '../../../lib/data/maps/client/map-in-transaction.ts';
 import { RunEdit } from '../../../lib/data/workflows/client/run-edit.ts';
 import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';
+import { RunKeys } from '../../../lib/data/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';
@@ -37,8 +38,13 @@ t.test('a run stops whichever range of its keys is lost, and others go on', asyn
   const first = working(t, flow);
   await begin('whole');
   await parked(flow);
-  const places = [...(await keysOf('whole')).keys()];
-  const ranges = places.flatMap((from) => places.slice(from).map((last) => [from, last + 1]));
+  const keys = await keysOf('whole');
+  const places = [...keys.keys()];
+  // A run is complete without its frontier.
+  const frontier = keys.indexOf(new RunKeys('whole').frontier);
+  const ranges = places
+    .flatMap((from) => places.slice(from).map((last) => [from, last + 1]))
+    .filter(([from, end]) => from !== frontier || end !== frontier + 1);
   await Promise.all(ranges.map(String).map(begin));
   await parked(flow);
   await first.stop();

@@ -47,8 +47,8 @@ const SHAPES: Record<string, Shape> = {
 /** The shapes whose first three jobs run twice after each interruption. */
 const REPEATING: Record<string, string[]> = {
   close: ['receipts', 'reports', 'counts', 'nothing'],
-  cancellation: ['nothing'],
-  'lost lease': ['nothing'],
+  cancellation: ['receipts', 'reports', 'counts', 'nothing'],
+  'lost lease': ['receipts', 'reports', 'counts', 'nothing'],
   'time limit': ['true', 'receipts', 'reports', 'counts', 'nothing'],
 };
 
@@ -99,7 +99,11 @@ t.test('no job is lost, and only the documented shapes repeat a job', async (t) 
     Object.entries(REPEATING).flatMap(([event, repeating]) =>
       Object.keys(SHAPES).map(async (shape) => {
         const runs = repeating.includes(shape) ? 2 : 1;
-        const expected = [runs, runs, runs, event === 'cancellation' ? 0 : 1, 1, 1, 1, 1, 1, 1];
+        // If only one signal has aborted, these shapes continue with the later jobs, whose results prove nothing either.
+        const continues =
+          ['cancellation', 'lost lease'].includes(event) && ['receipts', 'reports'].includes(shape);
+        const later = Array<number>(6).fill(continues ? 2 : 1);
+        const expected = [runs, runs, runs, event === 'cancellation' ? 0 : 1, ...later];
         t.strictSame(await countEffects(shape, event), expected, `${shape}, ${event}`);
       }),
     ),

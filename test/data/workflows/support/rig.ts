@@ -46,8 +46,9 @@ export function parked({
 export async function heldFor(
   workflow: { get(id: string): Promise<{ held?: RunHold | undefined } | undefined> },
   id: string,
+  timeoutMs?: number,
 ): Promise<string> {
-  return (await until(`the run ${id} is held`, async () => (await workflow.get(id))?.held)).reason;
+  return (await until(`the run ${id} is held`, async () => (await workflow.get(id))?.held, timeoutMs)).reason;
 }
 
 export function gate<Value = void>(): { opened: Promise<Value>; open: (value: Value) => void } {
