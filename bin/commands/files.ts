@@ -89,7 +89,7 @@ function registerResume(program: Command): void {
     .command('resume')
     .summary('resume the queues that restore or recover has paused')
     .description(
-      'Resumes the queues that restore --paused or recover --paused has paused, in all namespaces ' +
+      'Resumes the queues that restore or recover has paused, in all namespaces ' +
         'and in BullMQ. Queues that were already paused before that stay paused.',
     )
     .option('--namespace <name>', 'resume only the queues in this namespace');
@@ -181,7 +181,7 @@ function registerRestore(program: Command): void {
     if (stray?.long === '--unknown-jobs')
       throw new UsageError(
         '--unknown-jobs cannot be used for a new cluster, which gets all jobs of the restore point. Nothing was ' +
-          'written. Use --paused instead, discard the listed jobs that must not run, and then run cordwood resume',
+          'written. Its queues start paused: cancel the listed jobs that must not run, and then run cordwood resume',
       );
     if (stray !== undefined) {
       const use = isPart
@@ -302,7 +302,11 @@ function newClusterOptions(command: Command, source: string): Command {
       '--new-id <text>',
       'any text; required to create a second cluster from the same source at the same addresses',
     )
-    .option('--paused', 'start with all queues paused, so that no job runs before cordwood resume')
+    .option('--paused', 'pause the restored queues until cordwood resume (default for a new cluster)')
+    .option(
+      '--no-paused',
+      'let the queues of a new cluster run at once, although finished jobs may run again',
+    )
     .option(
       '--reuse-ids',
       'continue job IDs, revisions and fencing tokens from their restored values; values issued after that point will be issued again',

@@ -33,7 +33,7 @@ export interface Target {
   readonly cluster?: string | undefined;
   /** Begin with the newest base, also if it has gaps that an older one has not; and take an older journal for a missing one. */
   readonly acceptsGaps?: boolean | undefined;
-  /** The caller may be a script that relies on getting one, so a history gives way to any that has outlived it by `ENDED_AFTER_MS`, also one that began empty. */
+  /** The caller is a node, which cannot ask, so a history gives way to any that has outlived it by `ENDED_AFTER_MS`, also one that began empty. */
   readonly isUnattended?: boolean | undefined;
   /** The caller reads no journal, so it may be missing. */
   readonly skipsJournal?: boolean | undefined;

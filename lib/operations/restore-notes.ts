@@ -2,7 +2,7 @@ import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 
 /** The map in which restores remember what they have done to a namespace. */
 export const NOTES_MAP = 'cordwood:restore:notes';
-/** Followed by `<kind>/<name>`: a queue that ran until `--paused`, and that `cordwood resume` lets run again. */
+/** Followed by `<kind>/<name>`: a queue that ran until a restore, and that `cordwood resume` lets run again. */
 export const PAUSED_PREFIX = 'paused/';
 
 /** `MapOp.put`, which the data types that have queues cannot import. */

@@ -18,6 +18,7 @@ import {
 } from '../../lib/backup/object-names.ts';
 import { drain, Repository } from '../../lib/backup/repository.ts';
 import { findRestorePoint, lineageOf } from '../../lib/backup/restore-point.ts';
+import { checkOthers } from '../../lib/restore/source/backup-source.ts';
 import { deleteExpired } from '../../lib/backup/retention.ts';
 import { Problems, surveyHistory } from '../../lib/backup/survey.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
@@ -274,6 +275,8 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
     history: empty.history,
     outlived: [{ history: real.history }],
   });
+  const latest = await findRestorePoint(repository, {});
+  t.throws(() => checkOthers(latest, 'backup'), { code: 'CONFLICT', message: /Choose with --history/ });
   const restored = await begin(-3, real, 52);
   for (const isUnattended of [false, true])
     t.match(await findRestorePoint(repository, { isUnattended }), {

@@ -153,7 +153,7 @@ const restore = block('restore "$BACKUP" --voters').trim();
 
 await t.test('a disaster, after which the app begins empty', async (t) => {
   await loseAllDisks();
-  start(app.replace('waitForRestore: true', 'waitForRestore: false'));
+  start(app.replace('env.BACKUP }', 'env.BACKUP, waitForRestore: false }'));
   const [, history] = await until('the warning', () =>
     /began empty.*cordwood restore \S+ (--history \S+) --voters 3/.exec(warnings),
   );

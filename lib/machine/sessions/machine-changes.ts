@@ -33,7 +33,14 @@ import {
 import { endsOf, route } from '../router.ts';
 import { TimerPauses } from '../timer-pauses.ts';
 import { Topics } from '../topics.ts';
-import { importLimits, NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
+import {
+  importLimits,
+  NEVER_RESTORED,
+  pausesNeedUpgrade,
+  Restoration,
+  type Restored,
+  skippedAhead,
+} from './restoration.ts';
 import { SkippedRevisions } from './skipped-revisions.ts';
 import { WriteHolds } from '../write-holds.ts';
 import {
@@ -346,7 +353,7 @@ export class MachineChanges implements MachineContext {
 
   #endRestoration(meta: ApplyMeta): void {
     const flags = this.pendingRestoration;
-    this.pendingRestoration &= Restoration.lostEntries;
+    this.pendingRestoration &= Restoration.lostEntries | Restoration.afterUpgrade;
     if ((flags & Restoration.skipsIds) !== 0) {
       ({ idFloor: this.idFloor, revision: this.revision } = skippedAhead(
         this.idFloor,
@@ -356,7 +363,22 @@ export class MachineChanges implements MachineContext {
       this.restoredRevision = this.revision;
       this.topics.touchAll();
     }
-    if ((flags & Restoration.pauses) === 0) return;
+    if ((flags & (Restoration.pauses | Restoration.afterUpgrade)) === Restoration.pauses)
+      this.#pauseQueues(meta);
+  }
+
+  /** Whether the restoration has ended but for its pauses, and the levels now allow them. See `Restoration.afterUpgrade`. */
+  get owesPauses(): boolean {
+    const flags = this.pendingRestoration & (Restoration.pauses | Restoration.afterUpgrade);
+    return flags === Restoration.afterUpgrade && !pausesNeedUpgrade(this.#features);
+  }
+
+  pauseAfterUpgrade(index: number, timeMs: number): void {
+    this.pendingRestoration &= ~Restoration.afterUpgrade;
+    this.#pauseQueues({ index, timeMs, revision: 0 });
+  }
+
+  #pauseQueues(meta: ApplyMeta): void {
     const commands = [...endsOf(this.#machine, PAUSE_COMMANDS, true)].flatMap(({ machine, namespace }) =>
       (machine[PAUSE_COMMANDS]?.(this.engineLevel >= PAUSE_NOTES_LEVEL) ?? []).map((command) =>
         namespace === undefined ? command : Buffer.concat([namespacePrefix(namespace), command]),

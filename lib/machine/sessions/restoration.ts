@@ -1,3 +1,6 @@
+import { ORDER_LEVEL, PAUSE_NOTES_LEVEL } from '../engine-levels.ts';
+import { covers, engineLevelIn } from '../features.ts';
+
 /*
  * A cluster that is restored or recovered has lost the end of its history, but other systems remember the job ids, revisions
  * and fencing tokens of that time. So its numbers skip ahead. How far follows from the clock, and not from the backup,
@@ -19,7 +22,24 @@ export const Restoration = {
    * leaders. The entry at that end has it, too, so that there is one even if ids are reused.
    */
   lostEntries: 8,
+  /**
+   * With `pauses`, for data whose levels have no pauses, or no place for their notes: the queues are paused once the next leader has
+   * raised the levels, which it does before it accepts a command.
+   */
+  afterUpgrade: 16,
 } as const;
+
+/**
+ * Whether queues cannot be paused with notes until the first leader has raised these levels. Replicas apply this, so it must never
+ * change. Below `ORDER_LEVEL`, the maps may exist and only be inactive.
+ */
+export function pausesNeedUpgrade(features: readonly string[] = []): boolean {
+  if (!features.includes('queue') && !features.includes('bullmq')) return false;
+  return (
+    (features.includes('queue') && !covers(features, 'queue.level:3')) ||
+    engineLevelIn(features) < (features.includes('map') ? PAUSE_NOTES_LEVEL : ORDER_LEVEL)
+  );
+}
 
 const MARK = 2;
 

@@ -50,9 +50,7 @@ export function describeRestore(
   const targets = targetsOf(layout);
   const commands = current.map(({ history }) =>
     targets
-      .map((target) =>
-        shellCommand('cordwood', 'restore', url, ...key, '--history', history.name, ...target, '--paused'),
-      )
+      .map((target) => shellCommand('cordwood', 'restore', url, ...key, '--history', history.name, ...target))
       .join(' && '),
   );
   const isPerNode = layout.voters === undefined && layout.ownIds.length < layout.cluster.length;

@@ -16,7 +16,7 @@ import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
 import { RESTORATION_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
-import { encodeRestoration } from '../../machine/sessions/restoration.ts';
+import { encodeRestoration, pausesNeedUpgrade, Restoration } from '../../machine/sessions/restoration.ts';
 import { bootstrapOf } from '../options/options.ts';
 import type { JournalOwner } from '../services/node-service.ts';
 
@@ -43,7 +43,9 @@ export function firstEntries(
   term: Term,
   { index, timeMs }: { readonly index: Index; readonly timeMs: number },
 ): LogSlice {
-  const flags = successor.restoration;
+  const { restoration } = successor;
+  const isLate = (restoration & Restoration.pauses) !== 0 && pausesNeedUpgrade(config.features);
+  const flags = restoration | (isLate ? Restoration.afterUpgrade : 0);
   const first = firstConfig(successor, config);
   const bodies = [
     ...(flags === 0 ? [] : [[EntryKind.noop, encodeRestoration(flags)] as const]),

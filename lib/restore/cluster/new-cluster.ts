@@ -7,19 +7,17 @@ import { attempt } from '../../log/disk/disk-error.ts';
 import { makeDirectory } from '../../log/disk/node-disk.ts';
 import { inheritOwner } from '../../log/disk/ownership.ts';
 import { checkEmpty, type NewIdentity } from '../../log/directory/new-directory.ts';
-import type { Config } from '../../core/types.ts';
-import { covers, engineLevelIn } from '../../machine/features.ts';
 import { Restoration } from '../../machine/sessions/restoration.ts';
 import type { Successor } from '../../node/backup/restored-log.ts';
 import { counted, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { clientPorts, peerList } from '../../command-line/addresses.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
+import { toStderr } from '../../command-line/numbers.ts';
 import { ownCommand } from '../../command-line/own-command.ts';
 import { printLine } from '../../command-line/print.ts';
 import { ownPartsIn } from '../replay/past-machine.ts';
 import type { ProgressDisk } from '../source/progress-disk.ts';
-import { PAUSE_NOTES_LEVEL } from '../../machine/engine-levels.ts';
 import { nameOfSlot } from '../../node/replicas/volume.ts';
 import { addSlots, replaceSlots, volumeAround, whileRestoring } from './replica-volume.ts';
 
@@ -73,7 +71,7 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
   const members = addresses.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
   const restoration =
     (options.reuseIds === true ? 0 : Restoration.skipsIds) |
-    (options.paused === true ? Restoration.pauses : 0);
+    (options.paused === false ? 0 : Restoration.pauses);
   // Nodes whose first entries differ must not take each other for members.
   const text = JSON.stringify([
     options.newId ?? '',
@@ -90,20 +88,6 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
       : [{ id: only, directory: base }];
   if (voters === undefined) checkPlaces(places);
   return { clusterId, members, restoration, places };
-}
-
-/** Refuses `--paused` for data whose queues are from before there were pauses. */
-export function checkPausable({ restoration }: Successor, { features = [] }: Config): void {
-  if (
-    (restoration & Restoration.pauses) === 0 ||
-    !features.includes('queue') ||
-    covers(features, 'queue.level:3')
-  )
-    return;
-  throw new UsageError(
-    '--paused requires data written by version 0.2.0 or later. Omit the option, ' +
-      'and start no workers until you have checked the restored queues',
-  );
 }
 
 function checkPlaces(places: NewCluster['places']): void {
@@ -132,6 +116,8 @@ export interface ClusterSource {
   readonly machine: string | undefined;
   /** Whether it is known to have a user's code, whatever its name. */
   readonly isOwn?: boolean | undefined;
+  /** Whether pages of the data are lost. */
+  readonly hasGaps: boolean;
   /** Features that the data depends on. */
   readonly features: readonly string[] | undefined;
   /** The disk that `write` uses, and about how much it counts for one directory. */
@@ -165,11 +151,16 @@ function mayHaveReplicas(dataDir: string): boolean {
   return attempt(() => accessSync(dataDir, constants.W_OK)) !== null;
 }
 
+/** Nodes have different pages, so a node cannot leave out a queue that it cannot read. */
+const MAY_NOT_PAUSE =
+  'if the pause of the queues needs a lost page, the new nodes stop with "cannot be read" before they answer any request. ' +
+  'In that case, repeat this command with --no-paused and empty directories, and start no workers until you have checked the queues';
+
 /** Writes all directories, and prints the next steps. */
 export async function writeCluster(
   cluster: NewCluster,
   options: NewClusterOptions,
-  { origin, parent, fork, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
+  { origin, parent, fork, facts, machine, isOwn, hasGaps, features, disk, bytes, write }: ClusterSource,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
   const written: { id: number; directory: string; incarnation: string }[] = [];
@@ -198,6 +189,7 @@ export async function writeCluster(
   else if (places.length > 1 && mayHaveReplicas(options.data!))
     await whileRestoring(options.data!, writeInPlace);
   else await writeInPlace();
+  if (hasGaps && options.paused !== false) toStderr(MAY_NOT_PAUSE);
   if (options.json === true) {
     printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
     return;
@@ -222,12 +214,10 @@ export async function writeCluster(
     printLine(
       "To create the other nodes, run the same command on each of their hosts with that node's --id.",
     );
-  if (options.paused === true)
+  if (options.paused !== false)
     printLine(
-      engineLevelIn(features ?? []) >= PAUSE_NOTES_LEVEL
-        ? "The new cluster's queues start paused in every namespace. Run cordwood resume to resume them."
-        : "The new cluster's queues start paused in every namespace, including the two queues of each workflow. " +
-            'List them with cordwood queue list --details, and resume each with cordwood queue resume NAME.',
+      "The new cluster's queues start paused, including those of workflows, cron jobs and BullMQ, because jobs " +
+        'that have finished since may run again. Check the data, and then run: cordwood resume',
     );
   printLine(
     'Clients of the old cluster must be restarted, because their sessions are not valid in the new cluster.',

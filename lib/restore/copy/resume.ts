@@ -12,12 +12,14 @@ import { NOTES_MAP, PAUSED_PREFIX } from '../../operations/restore-notes.ts';
 import { oneLine } from '../../util/text.ts';
 import { notesOn } from './receipts.ts';
 
-/** `cordwood resume`: lets the queues run that `--paused` has paused. */
+/** `cordwood resume`: lets the queues run that a restore or recovery has paused. */
 export async function resume(options: ClusterOptions): Promise<void> {
   const only = connectOptions(options).namespace;
   const resumed: { namespace: string; kind: string; name: string }[] = [];
   for (const namespace of only === undefined ? await whileConnected(options, namespacesOn) : [only])
     await whileConnected({ ...options, namespace }, async (client) => {
+      // A custom machine may have no maps, and so no notes.
+      if (client.whyNot('maps') !== null) return;
       for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
         const { jobs, noun } = (await load()).copy;
         if (jobs === undefined) continue;
@@ -41,6 +43,7 @@ export async function resume(options: ClusterOptions): Promise<void> {
 
 async function namespacesOn(client: Client): Promise<string[]> {
   const names = [DEFAULT_NAMESPACE];
+  if (client.whyNot('namespaces') !== null) return names;
   for await (const { name } of itemsOn(client, Namespaces.namespaces)) names.push(name as string);
   return names;
 }

@@ -42,7 +42,7 @@ export async function loadBackup(
     const repository = openRepository(given, options);
     const target = { ...targetOf(options), skipsJournal: true };
     const point = await findRestorePoint(repository, target);
-    checkOthers(point, target, repository.shown);
+    checkOthers(point, repository.shown);
     const shortfall = shortfallOf(point, target);
     if (shortfall !== null) toStderr(shortfall);
     const content = contentOf(point);

@@ -29,7 +29,6 @@ import { type Trial, tryReplay } from './trial-replay.ts';
 import { describeDoubt, describeLost, standInsFor } from './lost-entries.ts';
 import { type LostPages, lostPagesOf } from './lost-pages.ts';
 import {
-  checkPausable,
   type NewCluster,
   type NewClusterOptions,
   planCluster,
@@ -95,7 +94,6 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       ({ identity, merged }) => merged !== null && identity?.clusterId === plan.clusterId,
     );
     const cluster = clusterOf(plan, options);
-    if (cluster !== null) checkPausable(cluster, plan.config);
     if (options.json !== true || options.dryRun === true) show(plan, lacking, withJournals, cluster, options);
     else showObstacle(plan.trial, printError);
     const { names: lostData } = lacking.get(plan.ranked[0]!)!;
@@ -204,6 +202,7 @@ async function carryOut(
     facts: { ...(lostData.length > 0 && { lostData }), ...factsOf(trial) },
     parent: plan.clusterId,
     machine: best.identity.machine,
+    hasGaps: lostData.length > 0,
     features: firstConfig(successor, config).features,
     disk,
     bytes: 2 * inspectedBytes(best.report.path),

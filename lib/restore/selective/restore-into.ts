@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
-import { severalHistories } from '../../backup/choose-history.ts';
 import { clusterTagOf } from '../../backup/object-names.ts';
 import { findRestorePoint } from '../../backup/restore-point.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -28,6 +27,7 @@ import {
   openRepository,
   refuseContinuousOptions,
   shortfallOf,
+  checkOthers,
   flagOf,
   sourceFlags,
   type SourceOptions,
@@ -132,15 +132,15 @@ async function restorePart(
         );
       const source = past.source(from, Date.now());
       const lost: string[] = [];
+      const stacks = kind === 'stack' && options.lost !== true ? [Reflect.get(options, kind) as string] : [];
+      const inProgress = new ValuesInProgress(stacks).returnAll(source, (what) => lost.push(what));
+      for (const warning of inProgress.describe()) toStderr(oneLine(warning));
       const items = await itemsOf(source, kind, options, (what) => lost.push(what));
       const part = { client, origin, namespace: from, source, items };
       if (options.lost === true) {
         for (const what of lost) toStderr(`the backup lacks ${what}`);
         return await restoreLost(part, options.json === true);
       }
-      const inProgress = new ValuesInProgress(kind === 'stack' ? [items[0]!.name] : []).addAll(source);
-      const remedy = `restore the whole namespace under another name, with only --namespace ${from} --as NAME`;
-      for (const text of inProgress.describe(remedy)) toStderr(`not restored: ${oneLine(text)}`);
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
       const progress = new CopyProgress(client, target, origin, options.onlyMissing);
       const failed = (error: unknown): never => partly(error, origin, options);
@@ -283,9 +283,7 @@ async function withContent(
       skipsJournal: true,
     };
     const point = await findRestorePoint(repository, target);
-    // A warning would come too late: this changes the cluster.
-    if (point.passedOver.length > 0)
-      throw severalHistories(repository.shown, [point.extent, ...point.passedOver]);
+    checkOthers(point, repository.shown);
     const shortfall = shortfallOf(point, target);
     if (shortfall !== null && options.replace === true)
       throw new CordwoodError(

@@ -6,7 +6,6 @@ import {
   heirsOf,
   listExtents,
   listText,
-  outlivedText,
   severalHistories,
   type Target,
   wallText,
@@ -128,34 +127,23 @@ export function shortfallOf({ end, extent }: RestorePoint, { wallMs }: Target): 
   );
 }
 
-/** Asks for a choice if another history could be meant. With `isUnattended`, it only warns. */
-export function checkOthers(
-  { extent, history, outlived, passedOver }: RestorePoint,
-  { isUnattended }: Target,
-  shown: string,
-): void {
-  if (outlived.length > 0)
-    toStderr(`${outlivedText(history, outlived)}. Use --history to select a different history`);
-  if (passedOver.length === 0) return;
-  if (isUnattended !== true) throw severalHistories(shown, [extent, ...passedOver]);
-  toStderr(
-    `using the history ${history.name}, which began first. A copy of the cluster, ` +
-      `or another cluster, has written to the same backup location: ${listText(passedOver)}. ` +
-      'Use --history to select a different history',
-  );
+/** Asks for a choice if another history could be meant. */
+export function checkOthers({ extent, outlived, passedOver }: RestorePoint, shown: string): void {
+  const others = [...passedOver, ...outlived];
+  if (others.length > 0) throw severalHistories(shown, [extent, ...others]);
 }
 
 /** A `--history` from an earlier day may have been continued since, and its latest state then lacks all that came later. */
 export async function checkHeirs(
   repository: Repository,
   { end, extent, history }: RestorePoint,
-  { history: named, index, isUnattended, wallMs }: Target,
+  { history: named, index, wallMs }: Target,
 ): Promise<void> {
   if (named === undefined || index !== undefined || wallMs !== undefined) return;
   const { all, successors } = heirsOf(extent, await listExtents(repository));
   if (all.length === 0) return;
   const text = `the history ${history.name} ends at ${wallText(extent, end.timeMs)}, and lacks the later data of ${listText(all)}`;
-  if (successors.length > 0 && isUnattended !== true)
+  if (successors.length > 0)
     throw new CordwoodError(
       'CONFLICT',
       `${text}. Nothing was written: omit --history to restore the latest ` +

@@ -8,12 +8,13 @@ import { testDir } from '../../support/test-dir.ts';
 import { PATIENCE_MS, until } from '../../support/until.ts';
 import { cpSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { startServer } from '../../../lib/server/index.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 
 const dir = testDir(t);
 const [port, ...peers] = await freePorts(4);
 const cluster = peers.map((each) => `127.0.0.1:${each}`);
-const backupTo = { url: `${dir}/backup`, waitForRestore: true };
+const backupTo = { url: `${dir}/backup` };
 const start = (id: number, folder: string, joinSignal?: AbortSignal): Promise<RaftNode> =>
   RaftNode.start({
     id,
@@ -38,13 +39,26 @@ await t.test('a late member of a new cluster does not wait, and one that is alon
   await t.rejects(start(1, 'empty', stop.signal), { code: 'ABORTED' });
 });
 
+await t.test('restore does not choose between the data and a cluster that began without it', async (t) => {
+  const url = `${dir}/forked`;
+  cpSync(backupTo.url, url, { recursive: true });
+  const runtime = { ...systemRuntime, wallNow: () => Date.now() + 3 * 86_400_000 };
+  const options = { id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/anew`, runtime };
+  const node = await RaftNode.start({ ...options, backupTo: { url, waitForRestore: false } });
+  await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
+  await node.close();
+  t.match(await run(['restore', url, '--cluster', cluster[0]!, '--data', `${dir}/chosen`]), {
+    code: 1,
+    stderr: /Choose with --history/,
+  });
+});
+
 await t.test('a server with the settings of the manifests starts when it has been restored', async (t) => {
   const place = ['--cluster', cluster[0]!, '--data', `${dir}/new`];
   const env = {
     ...process.env,
     CORDWOOD_ID: 'auto',
     CORDWOOD_BACKUP_TO: backupTo.url,
-    CORDWOOD_WAIT_FOR_RESTORE: 'true',
   };
   const server = spawn(process.execPath, [PROGRAM, 'start', ...place, '--port', String(port)], { env });
   t.teardown(() => server.kill('SIGKILL') && once(server, 'close'));
@@ -73,11 +87,11 @@ function recorder(): { logger: Logger; lines: string[] } {
 }
 
 const suggestedIn = (text: string): string[] | undefined =>
-  /cordwood (restore .*? --paused)/.exec(text)?.[1]!.split(' ');
+  /cordwood (restore .*? --data \S+?)\.?(?: |$)/.exec(text)?.[1]!.split(' ');
 
 /** Runs a single node in `folder`, which ships one more value to the backup beside it. */
 async function ship(folder: string, value: number): Promise<typeof backupTo> {
-  const own = { url: `${folder}-backup`, waitForRestore: true };
+  const own = { url: `${folder}-backup` };
   await using node = await RaftNode.start({
     id: 1,
     cluster: ['127.0.0.1:0'],
@@ -218,5 +232,5 @@ await t.test('an older directory beside a newer backup is reported as that', asy
     node.explain().findings.find(({ code }) => code === 'BACKUP_SHARED'),
   );
   t.match(message, /^this cluster was started from an older copy/);
-  t.strictSame(suggestedIn(message)!.slice(-5), ['--id', '1', '--data', dataDir, '--paused']);
+  t.strictSame(suggestedIn(message)!.slice(-4), ['--id', '1', '--data', dataDir]);
 });

@@ -9,10 +9,9 @@ const dir = path.dirname(url);
 const TAKEN = `s/taken/w-${'0a'.repeat(12)}`;
 const linesOf = ({ stderr }: { stderr: string }): string[] =>
   stderr.split('\n').filter((line) => line.includes('workers'));
-const leftOut = (verb: string, count: number): RegExp =>
-  new RegExp(
-    `not ${verb}: ${count} values? that workers had taken from the stack "s".*"s/taken/…". To include`,
-  );
+const warning = (count: number): RegExp =>
+  new RegExp(`"s" has, at its top, ${count} values? that workers had taken`);
+const ALL = ['taken 2', 'taken 1', 'waiting'];
 
 const client = clientOf('shop');
 await client.stack('s').push('waiting');
@@ -25,11 +24,14 @@ for (const name of ['s/failed', 's/taken/mine', `s/taken/x/${TAKEN.slice(2)}/1`]
 await clientOf('other').stack(`${TAKEN}/4`).push('other');
 const everything = await contentsOf(client);
 
-await t.test('an export says how many it omits, and its remedy includes them', async (t) => {
+await t.test('an export of a stack has them as waiting values', async (t) => {
   const exported = async (...flags: string[]): Promise<string[]> =>
     linesOf(await cordwood('export', path.join(dir, 'part'), '--force', '--namespace', 'shop', ...flags));
-  t.match(await exported('--stack', 's'), [leftOut('exported', 2)]);
-  t.match(await exported('--stack', 's', '--stack', `${TAKEN}/1`), [leftOut('exported', 1)]);
+  t.match(await exported('--stack', 's'), [warning(2)]);
+  await cordwood('import', path.join(dir, 'part'), '--namespace', 'shop', '--stack', 's', '--as', 'exported');
+  t.strictSame(await client.stack('exported').range(), ALL);
+  await client.stack('exported').drop();
+  t.match(await exported('--stack', 's', '--stack', `${TAKEN}/1`), [warning(1)]);
   t.strictSame(await exported('--stack', 'quiet'), []);
   t.strictSame(await exported(), []);
   await cordwood('import', path.join(dir, 'part'), '--namespace', 'shop', '--as', 'copy');
@@ -43,7 +45,7 @@ await t.test('a stack whose name is too long for a worker is exported', async (t
   t.match(await cordwood('export', path.join(dir, 'long'), ...flags), { code: 0 });
 });
 
-await t.test('an import says how many it omits', async (t) => {
+await t.test('so has an import', async (t) => {
   await cordwood('export', path.join(dir, 'all'));
   const imported = (name: string) =>
     cordwood(
@@ -56,18 +58,19 @@ await t.test('an import says how many it omits', async (t) => {
       '--as',
       `imported ${name}`,
     );
-  t.match(linesOf(await imported('s')), [leftOut('imported', 2)]);
+  t.match(linesOf(await imported('s')), [warning(2)]);
+  t.strictSame(await client.stack('imported s').range(), ALL);
   const quiet = await imported('quiet');
   t.strictSame([quiet.code, linesOf(quiet)], [0, []]);
 });
 
-await t.test('so does a restore, also in a dry run', async (t) => {
+await t.test('and a restore', async (t) => {
   const { commitIndex } = node.status();
   for (const flags of [['--dry-run'], []]) {
     const result = await restore(commitIndex, 'shop', '--stack', 's', '--as', 'restored', ...flags);
-    t.match([result.code, linesOf(result)], [0, [leftOut('restored', 2)]]);
+    t.match([result.code, linesOf(result)], [0, [warning(2)]]);
   }
-  t.strictSame(await client.stack('restored').range(), ['waiting']);
+  t.strictSame(await client.stack('restored').range(), ALL);
   t.strictSame(linesOf(await restore(commitIndex, 'shop', '--as', 'whole')), []);
   t.strictSame(await clientOf('whole').stack(`${TAKEN}/2`).range(), ['taken 2']);
 });

@@ -218,7 +218,10 @@ await t.test('every plan lists the workflow runs that it may repeat', async (t) 
   t.match(await runsOf(restore(to, 'runs', ...flags, '--replace')), { ...all, deletedIds: ['newer'] });
   const rewind = ['restore', url, '--to', String(to), '--voters', '1', '--data', `${url}-runs`, '--dry-run'];
   t.match(await runsOf(cordwood(...rewind, '--json')), all);
-  t.match(await cordwood(...rewind, '--unknown-jobs', 'skip'), { code: 2, stderr: /new cluster.*--paused/ });
+  t.match(await cordwood(...rewind, '--unknown-jobs', 'skip'), {
+    code: 2,
+    stderr: /new cluster.*start paused/,
+  });
   t.match(await undo(entry, '--unknown-jobs', 'skip'), { warnings: [/does not apply to runs \(deleted\)/] });
 });
 
@@ -286,7 +289,17 @@ await t.test('a job that a rewound cluster ran before its first base is unknown'
   await deletions(namespace);
   const history = readdirSync(`${url}/histories`)[0]!.split('.')[0]!;
   const options = { autopilot: true, voters: 1, dataDir: `${url}-heir` } as const;
-  await cordwood('restore', url, '--to', String(to), '--voters', '1', '--data', options.dataDir);
+  await cordwood(
+    'restore',
+    url,
+    '--to',
+    String(to),
+    '--voters',
+    '1',
+    '--data',
+    options.dataDir,
+    '--no-paused',
+  );
   const unprotected = kept(await RaftNode.start(options));
   await book(kept(Client.local(unprotected, { namespace })));
   await unprotected.takeSnapshot();

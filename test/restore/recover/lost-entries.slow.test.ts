@@ -49,6 +49,8 @@ t.test('recover keeps what follows lost entries, also if they opened the session
   await use(recovered, async (client) => {
     const values = await Promise.all([0, 1, 2, 3, 4, 5].map((n) => client.map('m').get(`${n}`)));
     t.strictSame(values, [undefined, valueOf(1), valueOf(2), undefined, valueOf(4), valueOf(5)]);
+    t.equal(await client.queue('q').take(), undefined, 'the queue is paused');
+    await client.queue('q').resume();
     const jobs = [await client.queue('q').take(), await client.queue('q').take()];
     t.strictSame(
       jobs.map((job) => job?.value),

@@ -401,7 +401,6 @@ await t.test('the whole cluster comes back paused, and hands out nothing again',
     cluster[0]!,
     '--data',
     `${dir}/new`,
-    '--paused',
   );
   t.match(made, { code: 0, stdout: new RegExp(`at entry ${before}, of 20[^]*no backup until`) });
   const restored = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });

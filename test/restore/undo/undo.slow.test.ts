@@ -300,7 +300,7 @@ await t.test('a restored cluster gets no job twice that it has inherited and sti
   const [copy, dataDir] = [`${url}-ended`, `${url}-heir`];
   cpSync(url, copy, { recursive: true });
   const [history] = /(?<=^history +)[\w-]+/m.exec((await cordwood('inspect', copy)).stdout)!;
-  await cordwood('restore', copy, '--voters', '1', '--data', dataDir);
+  await cordwood('restore', copy, '--voters', '1', '--data', dataDir, '--no-paused');
   // After this first run, no base of the new cluster can contain an entry of the old history.
   const first = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir }));
   // No history records the end of this job, either.
@@ -320,11 +320,8 @@ await t.test('a restored cluster gets no job twice that it has inherited and sti
   });
   await heir.close();
   const stale = ['restore', copy, '--history', history, '--data', `${dataDir}-again`];
-  t.match(await cordwood(...stale, '--voters', '1'), { code: 1, stderr: /lacks the later data.*add --to/ });
-  t.match(await atTerminal(...stale, '--cluster', '127.0.0.1:1'), {
-    code: 0,
-    stderr: /lacks the later data/,
-  });
+  for (const nodes of ['--voters=1', '--cluster=127.0.0.1:1'])
+    t.match(await cordwood(...stale, nodes), { code: 1, stderr: /lacks the later data.*add --to/ });
 });
 
 await t.test('an entry that two histories of a line have is undone only once', async (t) => {
