@@ -4,15 +4,12 @@ import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
 import { Random } from '../../lib/core/random.ts';
 import { pick } from '../../lib/testing/scenario.ts';
-import { divertWarnings } from '../../lib/util/warn-once.ts';
 import t from '../support/tap.ts';
 import { SimulatedCluster } from '../support/cluster/simulated-cluster.ts';
 
 const SYNC_MS = 100;
 const QUIET_MS = 400;
 const DAY_SECONDS = 86_400;
-const warnings: string[] = [];
-divertWarnings((code) => warnings.push(code));
 
 const simulation = await SimulatedCluster.start({ nodes: 1, callLimitMs: 20_000 });
 const clients = [1, 2, 3].map(() => simulation.client());
@@ -133,9 +130,7 @@ t.test('after a quiet interval, three replicas agree with the exact mode', async
   }
 });
 
-t.test('an interval that is not shorter than the window causes a warning', async (t) => {
+t.test('an interval that is not shorter than the window is refused', async (t) => {
   new RateLimitStore({ client: clients[0]!, syncMs: 999 }).init({ windowMs: 1000 });
-  t.strictSame(warnings, []);
-  open({ duration: 1 }, 1000);
-  t.strictSame(warnings, ['CORDWOOD_RATE_LIMIT_WINDOW']);
+  t.throws(() => open({ duration: 1 }, 1000), { code: 'BAD_OPTION', message: /shorter than the window/ });
 });

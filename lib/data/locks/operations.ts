@@ -182,7 +182,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
       at: { line: { shows: 'holders', reply: (result, isJson) => (isJson ? undefined : ownersOf(result)) } },
     }),
     waiting: read([name, limit], {
-      summary: 'list the first waiting claims; used instead of `waiters` with version 0.1.0',
+      summary: 'list the first waiting claims',
       answers: list('waiting', waiter),
     }),
     waiters: read(

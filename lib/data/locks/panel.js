@@ -1,4 +1,4 @@
-import { ask, Refused } from '../../server/ui/page/api.js';
+import { ask } from '../../server/ui/page/api.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, moment } from '../../server/ui/page/format.js';
@@ -73,13 +73,7 @@ function openLock({ name }, rights, onNews) {
  * @returns {Promise<readonly Claim[]>}
  */
 async function nextOf(path) {
-  try {
-    return (await ask(`${path}/waiting?limit=100`)).waiting;
-  } catch (error) {
-    // The answering node may be of an earlier version, which reports only how many clients wait.
-    if (error instanceof Refused && error.status === 400) return [];
-    throw error;
-  }
+  return (await ask(`${path}/waiting?limit=100`)).waiting;
 }
 
 /**

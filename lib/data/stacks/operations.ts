@@ -62,8 +62,7 @@ const WHOLE_RANGE_BASE = 2 ** 52 + 2 ** 32;
 const MAX_WHOLE_RANGE_LIMIT = 2 ** 32 - 1;
 
 /**
- * Returns the `limit` that asks for up to `count` values of a range in one answer. Version 0.7.0 would refuse another field,
- * but answers this limit with an ordinary page.
+ * Returns the `limit` that asks for up to `count` values of a range in one answer.
  */
 export function wholeRangeLimit(count: number = Infinity): number {
   return WHOLE_RANGE_BASE + Math.min(count, MAX_WHOLE_RANGE_LIMIT);

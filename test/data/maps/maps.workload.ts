@@ -3,6 +3,8 @@ import { Ledger } from '../../sim/pairs/ledger.ts';
 import { unless } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
+const CODE_TTL_MS = 500;
+
 /** Programs count by compare-and-set and watch each other: no update is lost, no read is stale, no change is skipped. */
 const compareAndSet: Workload = {
   name: 'maps: compare-and-set and watches',
@@ -78,4 +80,31 @@ const registry: Workload = {
   }),
 };
 
-export const workloads: readonly Workload[] = [compareAndSet, registry];
+/** A code that has expired stays gone, whatever happens to the cluster. */
+const codes: Workload = {
+  name: 'maps: entries that expire',
+  create: () => ({
+    async main(program) {
+      const client = await program.connect();
+      const map = client.map('codes');
+      await program.repeat(async () => {
+        const key = program.unique();
+        await program.insist(() => map.put(key, 1, { ttlMs: CODE_TTL_MS }));
+        const putMs = program.nowMs;
+        for (;;) {
+          const isOver = program.nowMs > putMs + 2 * CODE_TTL_MS && program.costs.stopsExpiry !== true;
+          if ((await program.insist(() => map.get(key))) === undefined) break;
+          assert(!isOver, `${key} is read ${program.nowMs - putMs} ms after it was put`);
+          await program.pause();
+        }
+        program.progress();
+      });
+    },
+    async verify(program) {
+      const map = (await program.connect()).map('codes');
+      while ((await map.count()) > 0) await program.pause();
+    },
+  }),
+};
+
+export const workloads: readonly Workload[] = [compareAndSet, registry, codes];

@@ -1,9 +1,9 @@
 import { CordwoodError, messageOf } from '../../../../protocol/errors.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
-import { MAX_TIMER_MS, type Rule, wholeNumber } from '../../../util/check-options.ts';
+import { badOption, MAX_TIMER_MS, type Rule, wholeNumber } from '../../../util/check-options.ts';
 import { yieldToIo } from '../../../util/runtime.ts';
-import { warnOnce, warnProcess } from '../../../util/warn-once.ts';
+import { warnProcess } from '../../../util/warn-once.ts';
 import type { ExpiringCount } from './counter.ts';
 import { UnsentHits } from './unsent-hits.ts';
 
@@ -71,13 +71,16 @@ interface Window {
   isRevoked: boolean;
 }
 
-/** Warns if hits would often be discarded, because their window ends before they are sent. */
+/**
+ * Hits would be discarded if their window ended before they are sent.
+ *
+ * @throws CordwoodError `BAD_OPTION`
+ */
 export function checkSyncInterval(syncMs: number | undefined, windowMs: number): void {
   if (syncMs === undefined || syncMs < windowMs) return;
-  warnOnce(
-    'CORDWOOD_RATE_LIMIT_WINDOW',
-    `syncMs (${syncMs}) is not shorter than the rate limit's window (${windowMs} ms), so each ` +
-      'replica limits on its own: set syncMs to a small fraction of the window',
+  throw badOption(
+    'syncMs',
+    `must be shorter than the window of ${windowMs} ms, or each replica would limit on its own: use a small fraction of it`,
   );
 }
 

@@ -22,7 +22,7 @@ export interface WatchOptions {
 /** How long a node waits for a change before it answers that there is none. */
 const WAIT_MS = 20_000;
 const PAGE_LENGTH = 1000;
-/** Not enumerable, because programs compare and pass on the initial entries as they have always been. */
+/** Not enumerable, so that an initial entry can be compared and passed on like any other. */
 const HIDDEN_TRUE = { value: true };
 
 interface Changes {

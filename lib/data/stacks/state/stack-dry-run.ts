@@ -20,7 +20,7 @@ export class StackDryRun implements DryRun {
   readonly #table: StackTable;
   readonly #reader: CommandReader;
   readonly #limits: StackLimits;
-  /** Whether `StackLevel.trim` is in force. Before that, every verdict must be that of the earlier releases. */
+  /** Whether `StackLevel.trim` is in force. Before that, a log must replay with the verdicts of the lower levels. */
   readonly #hasTrim: boolean;
   readonly #drafts = new Map<SlabStack | string, StackDraft>();
   #newStacks = 0;
