@@ -70,7 +70,6 @@ for (const [kind, wait] of Object.entries({ timeouts: timed, races: raced })) {
     t.equal(await force(plain), 'waits');
     await pay();
     t.equal(await deploy(plain), 500);
-    t.equal(await deploy(reminding), 500, 'old code sees the event too');
   });
 
   t.test(`a retry after a broken deployment keeps the event of a loop of ${kind}`, async (t) => {

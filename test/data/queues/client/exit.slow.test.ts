@@ -17,8 +17,8 @@ function run(task: string): Promise<string> {
   });
 }
 
-t.test('a close never drops commands in silence', async (t) => {
-  for (const task of ['closes', 'closes its node'])
-    t.match(await run(task), /CORDWOOD_CALLS_DROPPED.*100 commands|^all answered$/, task);
-  t.strictSame([await run('drains'), (await client.queue('drains').status())!.waiting], ['', 100]);
+t.test('a close sends the pushes that were made before it', async (t) => {
+  t.match(await run('closes its node'), /CORDWOOD_CALLS_DROPPED.*100 commands|^all answered$/);
+  for (const task of ['closes', 'drains'])
+    t.strictSame([await run(task), (await client.queue(task).status())!.waiting], ['', 100], task);
 });

@@ -72,6 +72,8 @@ export class StoredRun {
     run.fill(await store.range(run.keys.range, query));
     const { head, missing, records } = run;
     if (head?.state !== 'running' || !isKnownFormat(head.format) || missing !== undefined) return undefined;
+    // Otherwise a changed wait, which the resume accepts, would hide the skipped steps that it must waive.
+    run.isResumed = head.isResumed === true;
     // A long journal is removed only after `continueAsNew`.
     for (const place of records.keys()) if (!place.startsWith(`${head.round ?? 0}/`)) records.delete(place);
     if (records.size < run.steps) [run.steps, run.bytes] = [records.size, 0];
