@@ -59,7 +59,8 @@ async function apisOf(user: User): Promise<Record<string, Api>> {
         VOCABULARY.commands.find((one) => one.operation === operation),
         given,
       );
-      const reply = words && (await resp.say(encode(...words)));
+      const group = ['move', 'rename', 'exists'].includes(words?.[0] ?? '') ? ['stack'] : [];
+      const reply = words && (await resp.say(encode(...group, ...words)));
       return reply?.replace(/^-NOPERM.*/, 'UNAUTHORIZED').replace(/^-(?:ERR )?([A-Z_]{4,}) .*/, '$1') ?? null;
     },
   };

@@ -58,10 +58,7 @@ export interface Refusal {
   readonly isReserved?: boolean;
 }
 
-const NO_TRANSACTIONS =
-  'the cluster does not support transactions: upgrade all its nodes, or pass new TransactionPart() to combine()';
-const TOO_MANY_FIELDS = 'The command has too many fields.';
-const TOO_NEW = 'the transaction uses a feature that the cluster does not support yet: upgrade all its nodes';
+const NO_TRANSACTIONS = 'the cluster does not support transactions: pass new TransactionPart() to combine()';
 
 /** Reads an answer that is not `ok`. `steps` are the conditions and then the changes. */
 export function readRefusal(
@@ -72,11 +69,8 @@ export function readRefusal(
   steps: readonly Step[],
 ): Refusal {
   const whole = status === Status.badCommand ? decodePlain(bytes, start, end) : null;
-  if (whole === 'Unknown operation.' || whole === TOO_MANY_FIELDS)
-    return {
-      index: -1,
-      error: new CordwoodError('UNSUPPORTED', whole === TOO_MANY_FIELDS ? TOO_NEW : NO_TRANSACTIONS),
-    };
+  if (whole === 'Unknown operation.')
+    return { index: -1, error: new CordwoodError('UNSUPPORTED', NO_TRANSACTIONS) };
   const indexAt = start + headerBytes(bytes[start]!);
   const index = arrayLength(bytes, start, end) === 2 ? readUint(bytes, indexAt, end) : -1;
   const step = steps[index];
