@@ -104,7 +104,7 @@ t.test('kubernetes: a pod that lost its volume is replaced by one command, and p
   await startAll(t, members);
   await one.exec('cordwood', 'push', 'jobs', 'hello');
   t.equal(await one.probe('/v1/stacks'), 400, 'TLS is required');
-  await t.rejects(one.exec('env', '-u', 'CORDWOOD_TOKEN_FILE', 'cordwood', 'list'), /UNAUTHENTICATED/);
+  await t.rejects(one.exec('env', '-u', 'CORDWOOD_TOKEN_FILE', 'cordwood', 'list'), /requires a login/);
 
   await three.signal('SIGKILL');
   three.makeVolume();
