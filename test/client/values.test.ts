@@ -39,11 +39,11 @@ t.test('a few bytes of an answer do not keep the whole answer in memory', async 
   const client = await connect(t);
   await client.stack('a').push({ digest: new Uint8Array(32).fill(1), text: 'x'.repeat(100_000) });
   const { digest } = (await client.stack('a').pop()) as { digest: Uint8Array };
-  t.strictSame(digest, new Uint8Array(32).fill(1));
+  t.strictSame(digest, Buffer.alloc(32, 1));
   t.equal(digest.buffer.byteLength, 32);
   await client.stack('a').pushMany(Array.from({ length: 100 }, (_, i) => new Uint8Array(1000).fill(i)));
   const [top] = (await client.stack('a').popMany(100)) as Uint8Array[];
-  t.strictSame(top, new Uint8Array(1000).fill(99));
+  t.strictSame(top, Buffer.alloc(1000, 99));
   t.equal(top!.buffer.byteLength, 1000);
 });
 

@@ -114,7 +114,7 @@ t.test('a move waits in a pipe, and the next line may supply its value', async (
   t.equal(await client.stack('mine').size(), 1);
 });
 
-t.test('a leader that cannot let a move wait refuses it, and the error mentions the upgrade', async (t) => {
+t.test('a leader that cannot let a move wait refuses it', async (t) => {
   const machineOf = () => Object.assign(new StackMachine(), { stock: () => null });
   const older = await NodeCluster.start(t, 1, { machineOf });
   await using own = Client.local(await older.leader());
@@ -122,7 +122,7 @@ t.test('a leader that cannot let a move wait refuses it, and the error mentions 
   await t.rejects(own.stack('s').move('t', LONG), {
     code: 'UNSUPPORTED',
     outcome: 'not_applied',
-    message: /cannot wait.*During an upgrade/,
+    message: /cannot wait/,
   });
   t.equal(await own.stack('s').size(), 1);
 });

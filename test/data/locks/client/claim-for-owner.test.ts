@@ -76,14 +76,3 @@ t.test('a claim that gives up is withdrawn, unless it holds the lock or was rene
   t.equal(await call(calls, Locks.withdraw, { ...request, endMs }, undefined), false);
   t.match(await lock.state(), { holders: [{ owner: 'me' }] });
 });
-
-t.test(
-  'while an upgrade is pending, the claim lapses instead, because a withdrawal would finalize it',
-  async (t) => {
-    const lock = client.lock('plotter');
-    await lock.acquire();
-    const request = { name: 'plotter', owner: 'me', isPrivate: false, ttlMs: 60_000 };
-    t.equal(await claimForOwner({ ...calls, level: () => 1 }, request, 1, {}), null);
-    t.equal((await lock.state()).waiting, 1);
-  },
-);

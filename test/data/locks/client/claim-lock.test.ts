@@ -3,7 +3,6 @@ import t from '../../../support/tap.ts';
 import { claimLock, type GrantedClaim } from '../../../../lib/data/locks/client/claim-lock.ts';
 import { Election } from '../../../../lib/data/locks/client/election.ts';
 import { Lock } from '../../../../lib/data/locks/client/lock.ts';
-import { LockLevel } from '../../../../lib/data/locks/operations.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
@@ -13,11 +12,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 const TURN_BEGAN_MS = 900;
 
 /** Claims a lock that is free. The answer to each request takes the time that `answerMs` says, or none. */
-async function claim(
-  waitMs: number,
-  answerMs: number[] = [],
-  level = 1,
-): Promise<[GrantedClaim | null, number]> {
+async function claim(waitMs: number, answerMs: number[] = []): Promise<[GrantedClaim | null, number]> {
   let nowMs = 1000;
   let asked = 0;
   const calls: PartCalls = {
@@ -25,7 +20,7 @@ async function claim(
     turnNow: () => TURN_BEGAN_MS,
     answeredMs: () => nowMs,
     waitToTake: () => Promise.resolve(false),
-    level: () => level,
+    level: () => 0,
     whenLevelsKnown: () => null,
     beforeNextCall: (makeCall) => makeCall(),
     write: async (_options, decode, writeBody) => {
@@ -41,13 +36,13 @@ async function claim(
 }
 
 t.test('a lock whose answer came too late is asked for again', async (t) => {
-  const [granted, asked] = await claim(0, [500, 300]);
+  const [granted, asked] = await claim(0, [1000, 300]);
   t.equal(asked, 2);
-  t.match(granted, { token: 7, endMs: 1_700_000_000_000, askedMs: 1500, safeMs: 450 });
+  t.match(granted, { token: 7, endMs: 1_700_000_000_000, askedMs: 2000, safeMs: 950 });
 });
 
-t.test('a holder relies on nearly its whole lease once no leader can have a fast clock', async (t) => {
-  t.match(await claim(0, [500], LockLevel.withdrawal), [{ safeMs: 950 }, 1]);
+t.test('a holder relies on nearly its whole lease', async (t) => {
+  t.match(await claim(0, [500]), [{ safeMs: 950 }, 1]);
 });
 
 t.test('a wait that is limited begins when the lock is asked for', async (t) => {

@@ -176,7 +176,7 @@ t.test('a Buffer comes back as a Buffer', async (t) => {
   t.strictSame((await client.queue('buffers').take())!.value, nested);
 
   await client.stack('buffers').push(new Uint8Array([1]));
-  t.strictSame(await client.stack('buffers').pop(), new Uint8Array([1]), 'stacks answer as they always have');
+  t.strictSame(await client.stack('buffers').pop(), Buffer.of(1));
 });
 
 t.test('a map or a prefix is cleared in pieces, once for each key, and watchers hear of it', async (t) => {
