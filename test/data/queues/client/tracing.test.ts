@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import t from '../../../support/tap.ts';
 import type { Job } from '../../../../lib/client/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
+import { until } from '../../../support/until.ts';
 import { expectWarnings } from '../../../support/expect-warnings.ts';
 
 expectWarnings(t, 'CORDWOOD_WORKFLOW_ERROR');
@@ -147,14 +148,19 @@ t.test('a deployment wakes a run in its own trace', async (t) => {
     await run.step('charge', () => undefined);
     await run.waitFor('packed');
   });
-  const id = await old.start(null);
+  await old.start(null);
   const stopping = new AbortController();
   const working = old.work({ signal: stopping.signal });
   await test.clock.advance(1000);
   stopping.abort();
   await working;
-  void test.client.workflow('order', (run) => run.step('ship', () => undefined)).work();
-  await old.result(id);
+  const next = test.client.workflow('order', async (run) => {
+    await run.step('charge', () => undefined);
+    await run.step('ship', () => undefined, { added: true });
+    await run.waitFor('packed');
+  });
+  void next.work();
+  await until('the added step', () => spans.some(({ name }) => name === 'step ship'));
   const [charge, ship] = spans.filter(({ name }) => name.startsWith('step '));
   t.equal(ship!.traceId, charge!.traceId);
 });

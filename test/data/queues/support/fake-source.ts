@@ -12,9 +12,9 @@ function sourceWith(write?: PartCalls['write']): JobSource<unknown> {
   return new JobSource(calls as unknown as PartCalls, 'mail');
 }
 
-/** A queue whose takes are answered by `take`. */
-export function fakeSource(take: () => Promise<Job[]>): JobSource<unknown> {
-  return Object.assign(sourceWith(), { take });
+/** A queue whose takes are answered by `take`, and whose shared acks go to `write`. */
+export function fakeSource(take: () => Promise<Job[]>, write?: PartCalls['write']): JobSource<unknown> {
+  return Object.assign(sourceWith(write), { take });
 }
 
 /** A job whose commands go to `write`. */
