@@ -98,7 +98,7 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
   const errors: unknown[] = [];
   const onError = (error: unknown): void => void errors.push(error);
   await work(
-    fakeSource(() => Promise.resolve([job]), write),
+    sourceOf(() => job),
     () => stop.abort(),
     { signal: stop.signal, onError },
   );

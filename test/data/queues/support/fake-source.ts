@@ -12,9 +12,10 @@ function sourceWith(write?: PartCalls['write']): JobSource<unknown> {
   return new JobSource(calls as unknown as PartCalls, 'mail');
 }
 
-/** A queue whose takes are answered by `take`, and whose shared acks go to `write`. */
-export function fakeSource(take: () => Promise<Job[]>, write?: PartCalls['write']): JobSource<unknown> {
-  return Object.assign(sourceWith(write), { take });
+/** A queue whose takes are answered by `take`. A shared ack settles nothing, so the job then sends its own. */
+export function fakeSource(take: () => Promise<Job[]>): JobSource<unknown> {
+  const write = (): Promise<ReadonlySet<number>> => Promise.resolve(new Set([0]));
+  return Object.assign(sourceWith(write as PartCalls['write']), { take });
 }
 
 /** A job whose commands go to `write`. */
