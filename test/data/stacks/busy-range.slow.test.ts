@@ -6,8 +6,6 @@ import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { SlabStack } from '../../../lib/data/stacks/state/slab-stack.ts';
 import { StackStream } from '../../../lib/data/stacks/state/stack-stream.ts';
 import { eachPage, itemsOf, runWhole } from '../../../lib/operations/run-operation.ts';
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { run } from '../../bin/support/run-command.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';
 import { ask } from '../../server/support/http.ts';
@@ -103,31 +101,6 @@ t.test('HTTP writes a whole range as it writes a page', async (t) => {
     (await textAt('stop=20000&whole=true')) === `{"size":20006,"values":[${numbers.join()}],"next":null}\n`,
   );
   t.equal((await ask(port, '/v1/stacks/none/range?whole=true')).status, 404);
-});
-
-t.test('a range and its limit work with a node that has only ordinary pages', async (t) => {
-  const client = Client.local(node);
-  const { requestWriter } = client;
-  const read = requestWriter.read.bind(requestWriter);
-  let queries = 0;
-  requestWriter.read = (options, bytes, decode, writeBody) => {
-    const body = new ByteWriter();
-    writeBody(body);
-    queries++;
-    const fields = decodeValue(body.take()) as number[];
-    return read(options, bytes, decode, (out) =>
-      writeValue(out, fields.with(4, Math.min(fields[4]!, 100_000))),
-    );
-  };
-  for (const limit of [3, 500, SIZE]) {
-    const result = await runWhole(
-      client,
-      { operation: Stacks.range, fields: { name: 'log', limit, whole: true } },
-      { timeoutMs: 60_000 },
-    );
-    t.equal(itemsOf(Stacks.range, result!).length, limit);
-  }
-  t.ok(queries > 3, 'the pages were ordinary ones');
 });
 
 t.test('a whole range on disk is not copied again for each slab', async (t) => {

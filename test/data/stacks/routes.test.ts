@@ -79,7 +79,8 @@ t.test('the number of values in one pop is limited, so that they are quickly wri
 });
 
 t.test('a PUT with a body creates no stack, and the error shows how to add values', async (t) => {
-  const answer = await ask(port, '/v1/stacks/put', { method: 'PUT', body: 'a value' });
+  t.equal((await ask(port, '/v1/stacks/put', { method: 'PUT', body: 'a value' })).status, 400);
+  const answer = await ask(port, '/v1/stacks/put', { method: 'PUT', body: '{}' });
   t.equal(answer.status, 400);
   t.match(errorOf(answer), { code: 'MALFORMED', message: /POST \/v1\/stacks\/NAME\/push/ });
   t.equal((await json('GET', '/v1/stacks/put'))[0], 404);

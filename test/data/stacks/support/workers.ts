@@ -2,7 +2,8 @@ import type { Client } from '../../../../lib/built-in/client.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
-import { Stack, type StackCalls } from '../../../../lib/data/stacks/client/stack.ts';
+import { Stack } from '../../../../lib/data/stacks/client/stack.ts';
+import type { StackClient } from '../../../../lib/data/stacks/client/stack-client.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
@@ -71,7 +72,7 @@ export function intercepted<T>(
     return intercept(command, () => calls.write(options, decode, writeBody)) as Promise<never>;
   };
   return new Stack<T>(
-    { partCalls: { ...calls, write, ...others } } as Partial<StackCalls> as StackCalls,
+    { partCalls: { ...calls, write, ...others }, whyNot: () => null } as Partial<StackClient> as StackClient,
     name,
   );
 }
