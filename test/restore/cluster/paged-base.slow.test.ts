@@ -54,7 +54,12 @@ await t.test('a base that is restored as page files has everything, and the log 
     );
     const successor = { members, restoration: Restoration.skipsIds };
     const beginning = beginningAt(point, successor, { owner, writeBase: writePagedBase });
-    return streamNewDirectory(new NodeDisk(), directory, { clusterId: 'new', nodeId: 1, members }, beginning);
+    return streamNewDirectory(
+      new NodeDisk(),
+      directory,
+      { clusterId: 'new', parent: 'old', nodeId: 1, members },
+      beginning,
+    );
   };
   await restore(`${dir}/new`);
   t.ok(readdirSync(`${dir}/new/pages`).length > 0);
