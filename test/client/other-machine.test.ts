@@ -9,8 +9,6 @@ import { startServer } from '../../lib/server/index.ts';
 import { runOperation } from '../../lib/operations/run-operation.ts';
 import { Queues } from '../../lib/data/queues/operations.ts';
 import { Stacks } from '../../lib/data/stacks/operations.ts';
-import { Kind, Status } from '../../protocol/constants.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../support/cluster/node-cluster.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
