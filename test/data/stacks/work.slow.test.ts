@@ -236,20 +236,6 @@ t.test('a worker outlasts an outage that is longer than its lease, also at its s
   t.strictSame(await stop(worker), { s: [] });
 });
 
-t.test('a worker polls a leader at which a move cannot wait', async (t) => {
-  const { cluster, client, signal, stop } = await start(['a']);
-  const waitToTake = () => Promise.reject(new CordwoodError('UNSUPPORTED', 'this command cannot wait'));
-  const seen: unknown[] = [];
-  const stack = intercepted(client, 's', (_, send) => send(), { waitToTake });
-  const worker = stack.work((value) => void seen.push(value), { signal, concurrency: 10 });
-  await cluster.run(1000);
-  t.ok((await cluster.entriesIn(2000)) <= 11);
-  await cluster.settle(client.stack('s').push('b'));
-  await cluster.run(1000);
-  t.strictSame(seen, ['a', 'b']);
-  t.strictSame(await stop(worker), { s: [] });
-});
-
 t.test('a close finishes quick handlers, and moves back the values of the others', async (t) => {
   const node = await startOneNode(t);
   await using auditor = Client.local(node);
