@@ -220,6 +220,27 @@ t.test('a built-in part that a program adds later begins at the baseline', async
   t.ok(activeAt(cluster.leader!).includes('map.level:6'));
 });
 
+t.test('a first command that needs a level of the baseline activates nothing beyond it', async (t) => {
+  let machine = shop;
+  const cluster = await SimulatedCluster.start({ machine: () => machine() });
+  machine = () => combine({ name: 'shop', base: shop(), parts: [new QueuePart(), new MapPart()] });
+  await cluster.restartAll();
+  await cluster.send('place', 'a');
+  const before = activeAt(cluster.leader!);
+  const added = (): string[] => activeAt(cluster.leader!).filter((feature) => !before.includes(feature));
+
+  await cluster.settle(cluster.client().queue('mail').set({ maxRuns: 3 }));
+  t.strictSame(added(), ['queue', 'queue.level:6', 'queue.maxTaken', 'release-2', 'revisions', 'timers']);
+  await cluster.settle(cluster.client().map('m').put('k', 1, { keepTtl: true }));
+  t.strictSame(
+    added().filter((feature) => feature.startsWith('map')),
+    ['map', 'map.level:6'],
+    'the previous release can still open the data',
+  );
+  await cluster.settle(cluster.client().admin.activateFeatures());
+  t.ok(added().includes('map.level:7'));
+});
+
 t.test("the raise leaves a program's held version as it is", async (t) => {
   let [version, isOld] = [1, true];
   const cluster = await SimulatedCluster.start({
