@@ -78,7 +78,8 @@ function arePassed(places: readonly string[], records: ReadonlyMap<string, StepR
 
 /** Whether a new step begins no later than a waived one did, so that it may be that step under another name. */
 function mayReplace(dry: DryRun, { waived }: Adoption, records: ReadonlyMap<string, StepRecord>): boolean {
-  const last = waived.reduce((latest, place) => Math.max(latest, records.get(place)!.after ?? 0), -1);
+  // During a check, a worker may have deleted a record since it was waived.
+  const last = waived.reduce((latest, place) => Math.max(latest, records.get(place)?.after ?? 0), -1);
   return dry.deferred.some(
     ({ step, call }) =>
       step.record === undefined && call.added !== true && step.after <= last && !hasLost(step),
