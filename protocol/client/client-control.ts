@@ -148,19 +148,6 @@ export function encodeLogin(
 }
 
 /**
- * Returns the token of a `login` frame.
- *
- * @throws CordwoodError `PROTOCOL_ERROR`
- */
-export function decodeLogin(bytes: Uint8Array, start: number, end: number): string {
-  return loginIn(bytes, start, end).string('token', MAX_TOKEN_LENGTH);
-}
-
-function loginIn(bytes: Uint8Array, start: number, end: number): DecodedMap {
-  return decodeKnownFields(bytes, start + FRAME_HEADER_BYTES, end, 'login', ['token', 'namespace']);
-}
-
-/**
  * Returns the fields of a `login` frame, which has at least one of them.
  *
  * @throws CordwoodError `PROTOCOL_ERROR`
@@ -170,7 +157,7 @@ export function decodeLoginFields(
   start: number,
   end: number,
 ): { token?: string; namespace?: string } {
-  const fields = loginIn(bytes, start, end);
+  const fields = decodeKnownFields(bytes, start + FRAME_HEADER_BYTES, end, 'login', ['token', 'namespace']);
   const chosen = fields.has('namespace') ? { namespace: fields.string('namespace', MAX_TOKEN_LENGTH) } : null;
   return chosen !== null && !fields.has('token')
     ? chosen

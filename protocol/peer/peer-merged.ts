@@ -39,7 +39,7 @@ export function encodeMergedClose(out: ByteWriter, forMs: number, handOver = 0):
 /** A leader numbers its hand-overs from 1 to this, and then begins again. */
 export const MAX_HAND_OVER = 255;
 
-/** Returns the hand-over to which a `mergedClose` or `mergedClosed` belongs. Versions up to 0.9 always send 0. */
+/** Returns the hand-over to which a `mergedClose` or `mergedClosed` belongs. */
 export function handOverOf(bytes: Uint8Array, start: number): number {
   return bytes[start + 5]!;
 }

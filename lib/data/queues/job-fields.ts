@@ -164,7 +164,7 @@ export const QUEUE_SETTINGS: readonly Field[] = [
   optional(time('keepFailedMs', { max: MAX_DELAY_MS, help: 'remove failed jobs after this time; 0: never' })),
   most('maxRuns', MAX_TRIES, 'maximum number of times a job is started, for any reason'),
 ];
-/** Number of settings in the first version. */
+/** Number of settings at the first level. */
 export const FIRST_SETTINGS = 5;
 /** Number of settings before the level `attempts`. */
 export const EARLIER_SETTINGS = 11;

@@ -61,9 +61,7 @@ export const MAX_RANGE_PAGE_VALUES = 100_000;
 const WHOLE_RANGE_BASE = 2 ** 52 + 2 ** 32;
 const MAX_WHOLE_RANGE_LIMIT = 2 ** 32 - 1;
 
-/**
- * Returns the `limit` that asks for up to `count` values of a range in one answer.
- */
+/** Returns the `limit` that asks for up to `count` values of a range in one answer. */
 export function wholeRangeLimit(count: number = Infinity): number {
   return WHOLE_RANGE_BASE + Math.min(count, MAX_WHOLE_RANGE_LIMIT);
 }

@@ -8,7 +8,7 @@ import {
   type SnapshotMeta,
 } from '../../../lib/core/types.ts';
 import { CoreDisk } from '../../sim/cores/core-disk.ts';
-import { formatMessage } from '../../../lib/testing/packet.ts';
+import { formatMessage } from '../../../lib/testing/format-message.ts';
 import { ModelLog, type ModelEntry } from '../../../lib/testing/checks/model-log.ts';
 
 /**

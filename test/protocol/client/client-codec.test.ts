@@ -185,7 +185,7 @@ t.test('a login and its answer are decoded unchanged', async (t) => {
   const login = written((out) => codec.encodeLogin(out, 7, token));
   t.equal(codec.frameKind(login, 0), Kind.login);
   t.equal(checkReadFrame(login, 0, login.length), Status.ok);
-  t.equal(codec.decodeLogin(login, 0, login.length), token);
+  t.strictSame(codec.decodeLoginFields(login, 0, login.length), { token });
   for (const leader of [null, { id: 2, address: '[::1]:12380' }]) {
     const known = { name: 'ci', rights: ['read', 'write'], leader };
     const answer = written((out) => codec.encodeLoggedIn(out, 7, known));
@@ -197,7 +197,7 @@ t.test('a login and its answer are decoded unchanged', async (t) => {
 t.test('an error about a login does not contain the token', async (t) => {
   const long = `cw_ci_${'x'.repeat(300)}`;
   const login = written((out) => codec.encodeLogin(out, 7, long));
-  const mistake = t.throws(() => codec.decodeLogin(login, 0, login.length), { code: 'PROTOCOL_ERROR' });
+  const mistake = t.throws(() => codec.decodeLoginFields(login, 0, login.length), { code: 'PROTOCOL_ERROR' });
   t.notMatch((mistake as Error).message, /xxx/);
 });
 

@@ -2,7 +2,7 @@ import type { CoreOptions } from '../../../lib/core/state.ts';
 import type { AckOffer } from '../../../lib/core/effects.ts';
 import { ackOf, type Config, type Member, type NodeId } from '../../../lib/core/types.ts';
 import { CoreNode, type CoreWorld } from './core-node.ts';
-import { describePacket, isLossReport, laneOf, type Packet } from '../../../lib/testing/packet.ts';
+import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
 import { below, hasQuorums, zoneOf } from '../../../lib/testing/scenario.ts';
 import { World, type WorldOptions } from '../../../lib/testing/world.ts';
 

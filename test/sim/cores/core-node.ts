@@ -14,7 +14,7 @@ import { fail } from '../../../lib/testing/checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../../../lib/testing/checks/model-log.ts';
 import { CoreDisk } from './core-disk.ts';
 import { CoreRecovery } from './core-recovery.ts';
-import { metasOf, type Packet } from '../../../lib/testing/packet.ts';
+import { metasOf, type Packet } from './packet.ts';
 import { ReadWitnesses } from './read-witnesses.ts';
 import type { AckOffer, Effects } from '../../../lib/core/effects.ts';
 import { SimClock } from '../../../lib/testing/sim-clock.ts';

@@ -4,7 +4,7 @@ import type { ModelLog } from '../../../lib/testing/checks/model-log.ts';
 import { below } from '../../../lib/testing/scenario.ts';
 import type { World } from '../../../lib/testing/world.ts';
 import type { CoreDisk } from './core-disk.ts';
-import type { Packet } from '../../../lib/testing/packet.ts';
+import type { Packet } from './packet.ts';
 
 /** `CoreNode` implements it. */
 interface RecoveringNode extends CheckedNode {

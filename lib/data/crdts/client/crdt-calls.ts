@@ -74,7 +74,7 @@ export class CrdtCalls implements Calls {
       try {
         writeBody(out);
       } catch (error) {
-        // Programs know this code from the nodes, which earlier clients left the check to.
+        // A node refuses such a text with this code.
         throw error instanceof NotText ? new CordwoodError('BAD_COMMAND', error.message) : error;
       }
     };
