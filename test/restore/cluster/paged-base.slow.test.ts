@@ -57,7 +57,7 @@ await t.test('a base that is restored as page files has everything, and the log 
     return streamNewDirectory(
       new NodeDisk(),
       directory,
-      { clusterId: 'new', parent: 'old', nodeId: 1, members },
+      { clusterId: 'new', origin: 'a backup', nodeId: 1, members },
       beginning,
     );
   };
