@@ -50,7 +50,7 @@ t.test('invalid groups are refused with the reason', async (t) => {
 t.test('a node that local up did not start has no firewall', async (t) => {
   process.env[FIREWALL_VARIABLE] = '{"blockedPorts":[1]}';
   t.teardown(() => Reflect.deleteProperty(process.env, FIREWALL_VARIABLE));
-  new Supervisor(testDir(t)).onStop(() => {});
+  new Supervisor().onStop(() => {});
   t.equal(hasSubscribers('net.client.socket'), false);
 });
 

@@ -5,7 +5,6 @@ import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';

@@ -45,7 +45,7 @@ export async function readMetrics(t: Test): Promise<Record<string, string>> {
   await client.stack('logs').push('oak');
   await client.merged.counter('likes').add(1);
   await client.workflow('order', () => undefined).start(null);
-  await client.cron('* * * * * *', () => undefined);
+  await client.cron('* * * * * *', { name: 'tick' }, () => undefined);
   let text = '';
   await until('a base of the backup, and a run of the schedule', async () => {
     text = await (await fetch(`http://${server.address}/metrics`)).text();

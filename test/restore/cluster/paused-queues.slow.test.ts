@@ -91,7 +91,9 @@ await t.test('if the pause needs a lost page, no job runs, and the advice of rec
     host.run(['recover', `${dir}/damaged`, ...place(`${dir}/${to}`), '--yes', '--force', ...flags]);
   t.match(await recover('stopped'), { code: 0, stderr: /"cannot be read".*--no-paused/ });
   await t.rejects(
-    withNode(`${dir}/stopped`, async (_, client) => void (await client.queue(first).take())),
+    withNode(`${dir}/stopped`, async (_, client) => {
+      await client.queue(first).take();
+    }),
     { message: /cannot be read/ },
   );
   t.match(await recover('new', '--no-paused'), { code: 0 });

@@ -21,7 +21,7 @@ t.test('a peer port needs certificates or a trusted network', async (t) => {
   const { certificate: cert, key } = nodeCertificate();
   for (const protection of [{ trustedNetwork: true }, { tls: { cert, key, ca: authority.certificate } }]) {
     await using node = await RaftNode.start({ ...options, ...protection });
-    t.notMatch(JSON.stringify(await node.explain()), 'OPEN_TO_NETWORK', 'the certificate is required');
+    t.notMatch(JSON.stringify(node.explain()), 'OPEN_TO_NETWORK', 'the certificate is required');
   }
 
   const replica = {

@@ -18,15 +18,13 @@ export interface PairFilter {
   readonly event?: string | undefined;
 }
 
-interface PairOptions extends PairFilter {}
-
 export interface KindOfRun {
   /** Seeds given to a worker at a time: about as much work of each kind. */
   readonly chunk: number;
   /** Whether a run can be repeated with only some of its faults. */
   readonly shrinks?: boolean;
   /** Runs a seed, and resolves to the virtual time that it took. */
-  run(seed: number, options: ScenarioOptions & PairOptions): Promise<number>;
+  run(seed: number, options: ScenarioOptions & PairFilter): Promise<number>;
 }
 
 type Kinds = Readonly<Record<string, KindOfRun>>;
