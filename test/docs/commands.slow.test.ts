@@ -84,7 +84,9 @@ t.test('options that documents name alone are those of some command', async (t) 
   for (const file of documents()) {
     if (file === FILE) continue;
     const others = sourceText(OF_OTHER_PROGRAMS.get(file));
-    for (const [, option] of readDocument(file).matchAll(/`(--[a-z][\w-]*)[^`\n]*`/g))
+    // The first column of the changelog names what has been removed.
+    const text = readDocument(file).replaceAll(file === 'CHANGELOG.md' ? /^\| .*? \| /gm : /^$/g, '');
+    for (const [, option] of text.matchAll(/`(--[a-z][\w-]*)[^`\n]*`/g))
       t.ok(known.has(option!) || others.includes(option!), `${file}: ${option}`);
   }
 });

@@ -58,8 +58,8 @@ t.test('the soak tier also has the slow tests that sample their seeds', async (t
 
 t.test('the processes with the longest recorded times start first', async (t) => {
   writeFiles(checkout, { 'tools/test-times.json': '{ "a/one": 20, "a/undeclared": 99 }' });
-  recordTimes(checkout, Object.entries({ 'a/two': 20, 'a/undeclared': 30, 'surface.slow': 50 }));
-  t.strictSame(chooseTests(checkout, ['--all']).slice(0, 3), [['surface.slow'], SHARING, ['a/undeclared']]);
+  recordTimes(checkout, Object.entries({ 'a/two': 20, 'a/undeclared': 30, 'duties.slow': 50 }));
+  t.strictSame(chooseTests(checkout, ['--all']).slice(0, 3), [['duties.slow'], SHARING, ['a/undeclared']]);
 });
 
 t.test('each test is in exactly one shard', async (t) => {
