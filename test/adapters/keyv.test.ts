@@ -206,6 +206,21 @@ t.test('under Keyv 6, clear and iterator cover exactly the keys of their namespa
   t.strictSame([await keysOf(unnamed), await keysOf(named)], [['shop::cart'], ['durable']]);
 });
 
+t.test('under Keyv 6, a store that two namespaces use refuses to mix their keys', async (t) => {
+  const giveTo = (store: KeyvCordwood, namespace: string): KeyvCordwood => {
+    Reflect.get(store, 'capabilities');
+    return Object.assign(store, { namespace });
+  };
+  const shared = giveTo(giveTo(new KeyvCordwood(client), 'authors'), 'books');
+  await t.rejects(shared.set('1', 'value'), { code: 'BAD_OPTION', message: /one store for each Keyv/ });
+  await t.rejects(shared.get('1'), { code: 'BAD_OPTION' });
+
+  const reused = giveTo(giveTo(new KeyvCordwood(client), 'authors'), 'authors');
+  await reused.set('1', 'Ann');
+  const renamed = Object.assign(giveTo(new KeyvCordwood(client), 'books'), { namespace: 'authors' });
+  t.equal(await renamed.get('1'), 'Ann');
+});
+
 t.test("a write does not overtake the burst of the same client's other store", async (t) => {
   const open = () => Object.assign(new KeyvCordwood(client), { namespace: 'two' });
   const [first, second] = [open(), open()];
