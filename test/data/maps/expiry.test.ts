@@ -6,6 +6,11 @@ import { Status } from '../../../protocol/constants.ts';
 import type { Client } from '../../../lib/index.ts';
 import { MapLevel, MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
+import { SINCE_RELEASE_2 } from '../../../lib/machine/features.ts';
+import { Level } from '../../../lib/machine/level.ts';
 import { chunked, collect } from '../../machine/support/run-machine.ts';
 import { PartRun } from '../../machine/support/part-run.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
@@ -152,4 +157,29 @@ t.test('below that level, a log replays with a grace for every entry', async (t)
   t.equal(maps.ask(MapOp.get, 'm', 'k')[0], Status.ok);
   maps.pass(1);
   t.equal(maps.ask(MapOp.get, 'm', 'k')[0], Status.notFound);
+});
+
+t.test('below that level, a transaction that finds an entry expired outlasts the grace', async (t) => {
+  const cluster = await SimulatedCluster.start({
+    machine: () => {
+      const maps = new MapPart();
+      Object.assign(maps, { features: new Level(MapLevel.kept - 1, SINCE_RELEASE_2).features });
+      return combine({ name: 'stack', base: new StackMachine(), parts: [maps, new TransactionPart()] });
+    },
+  });
+  const client = cluster.client();
+  const countVisit = (key: string): Promise<void> =>
+    client.transaction(async (tx) => {
+      const map = tx.map<number>('m');
+      map.put(key, ((await map.get(key)) ?? 0) + 1, { ttlMs: 60_000, keepTtl: true });
+    });
+  await cluster.settle(client.map('m').put('brief', 10, { ttlMs: 1000 }));
+  t.equal(client.partCalls.level('map'), MapLevel.kept - 1);
+  cluster.leader!.crash(false);
+  await cluster.run(1500);
+  await cluster.untilLeader();
+  const delayed = countVisit('brief');
+  await cluster.settle(countVisit('new'), 2000);
+  await cluster.settle(delayed);
+  t.equal(await cluster.settle(client.map('m').get('brief')), 1);
 });
