@@ -15,7 +15,7 @@ import type { StreamedBeginning, WriteContent } from '../../log/directory/new-di
 import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
 import { RESTORATION_LEVEL } from '../../machine/engine-levels.ts';
-import { engineFeature, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
+import { engineFeature, LATE_PAUSES, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
 import { encodeRestoration, pausesNeedUpgrade, Restoration } from '../../machine/sessions/restoration.ts';
 import { bootstrapOf } from '../options/options.ts';
 import type { JournalOwner } from '../services/node-service.ts';
@@ -31,9 +31,14 @@ export interface Successor {
 
 /** Returns the first configuration of a successor. Of the old one, only the features remain: the data needs them. */
 export function firstConfig({ members, restoration }: Successor, { features: old }: Config): Config {
-  const features =
-    restoration === 0 ? old : withFeatures(old ?? [], [QUORUMS, MERGED, engineFeature(RESTORATION_LEVEL)]);
+  const marks = pausesLate(restoration, old) ? [LATE_PAUSES] : [];
+  const needed = [QUORUMS, MERGED, engineFeature(RESTORATION_LEVEL), ...marks];
+  const features = restoration === 0 ? old : withFeatures(old ?? [], needed);
   return { ...bootstrapOf(members), ...(features === undefined ? {} : { features }) };
+}
+
+function pausesLate(restoration: number, features: Config['features']): boolean {
+  return (restoration & Restoration.pauses) !== 0 && pausesNeedUpgrade(features);
 }
 
 /** Returns the entries of `term` that follow the last old one. They are the same on every host. */
@@ -44,8 +49,7 @@ export function firstEntries(
   { index, timeMs }: { readonly index: Index; readonly timeMs: number },
 ): LogSlice {
   const { restoration } = successor;
-  const isLate = (restoration & Restoration.pauses) !== 0 && pausesNeedUpgrade(config.features);
-  const flags = restoration | (isLate ? Restoration.afterUpgrade : 0);
+  const flags = restoration | (pausesLate(restoration, config.features) ? Restoration.afterUpgrade : 0);
   const first = firstConfig(successor, config);
   const bodies = [
     ...(flags === 0 ? [] : [[EntryKind.noop, encodeRestoration(flags)] as const]),

@@ -1,6 +1,7 @@
 // A new cluster hands out no job until `cordwood resume`, whatever the age or the state of its data.
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
+import { LATE_PAUSES } from '../../../lib/machine/features.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { copyAsKilled, saveInPages, wipe } from '../../node/support/damaged-directory.ts';
@@ -62,14 +63,16 @@ for (const [name, count, wasPaused] of [
         resumed: { length: count - wasPaused.length },
       });
     });
-    await withNode(`${dir}/${name}`, async (cordwood) => {
+    await withNode(`${dir}/${name}`, async (cordwood, _, node) => {
       await t.resolves(untilPaused(cordwood, (names) => names.join() === wasPaused.join()));
+      t.ok(node.status().config.features!.includes(LATE_PAUSES), 'code that would pause earlier is kept out');
     });
   });
 
 await t.test('with --no-paused, the queues run at once', async (t) => {
   await host.run(['restore', `${dir}/no-notes.backup`, ...place(`${dir}/running`), '--no-paused']);
-  await withNode(`${dir}/running`, async (cordwood) => {
+  await withNode(`${dir}/running`, async (cordwood, _, node) => {
+    t.notOk(node.status().config.features!.includes(LATE_PAUSES));
     await t.resolves(untilPaused(cordwood, (names) => names.join() === OF_BULLMQ.join()));
     t.match(await cordwood('resume'), /^no queue is recorded/);
   });
