@@ -1,4 +1,6 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import type { Fields, Operation } from '../../../protocol/operations/operation.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
 import type { Client } from '../../client/client.ts';
 import type { ClusterOptions } from '../../command-line/cluster-options.ts';
@@ -7,10 +9,15 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { Namespaces } from '../../data/namespaces/operations.ts';
+import { Queues } from '../../data/queues/operations.ts';
 import { itemsOn, tryOn } from '../../operations/data-copy.ts';
 import { NOTES_MAP, PAUSED_PREFIX } from '../../operations/restore-notes.ts';
 import { oneLine } from '../../util/text.ts';
 import { notesOn } from './receipts.ts';
+
+const NO_NOTES =
+  'the state machine has no maps, so the restore could not record which queues it has paused. Nothing was resumed: ' +
+  'list the queues with cordwood queue list --details, and resume each with cordwood queue resume NAME';
 
 /** `cordwood resume`: lets the queues run that a restore or recovery has paused. */
 export async function resume(options: ClusterOptions): Promise<void> {
@@ -18,8 +25,10 @@ export async function resume(options: ClusterOptions): Promise<void> {
   const resumed: { namespace: string; kind: string; name: string }[] = [];
   for (const namespace of only === undefined ? await whileConnected(options, namespacesOn) : [only])
     await whileConnected({ ...options, namespace }, async (client) => {
-      // A custom machine may have no maps, and so no notes.
-      if (client.whyNot('maps') !== null) return;
+      if (!(await hasType(client, 'maps', Maps.list, { name: NOTES_MAP, prefix: PAUSED_PREFIX }))) {
+        if (await hasType(client, 'queues', Queues.queues)) throw new CordwoodError('UNSUPPORTED', NO_NOTES);
+        return;
+      }
       for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
         const { jobs, noun } = (await load()).copy;
         if (jobs === undefined) continue;
@@ -43,7 +52,19 @@ export async function resume(options: ClusterOptions): Promise<void> {
 
 async function namespacesOn(client: Client): Promise<string[]> {
   const names = [DEFAULT_NAMESPACE];
-  if (client.whyNot('namespaces') !== null) return names;
+  if (!(await hasType(client, 'namespaces', Namespaces.namespaces))) return names;
   for await (const { name } of itemsOn(client, Namespaces.namespaces)) names.push(name as string);
   return names;
+}
+
+/** Whether the machine has a data type. A custom machine does not announce all its parts, so this tries one of the type's lists. */
+async function hasType(client: Client, type: string, list: Operation, fields: Fields = {}): Promise<boolean> {
+  if (client.whyNot(type) !== null) return false;
+  try {
+    await tryOn(client, list, { ...fields, limit: 1 });
+    return true;
+  } catch (error) {
+    if (CordwoodError.is(error) && error.code === 'BAD_COMMAND') return false;
+    throw error;
+  }
 }
