@@ -36,6 +36,8 @@ async function started(t: Test) {
     force: replay.bind(null, true),
     pay: () => flow.send(id, 'paid', 500),
     retry: () => flow.retry(id),
+    steps: async () =>
+      (await flow.inspect(id))!.steps.flatMap(({ kind, name }) => (kind === 'step' ? name : [])),
   };
 }
 
@@ -65,11 +67,19 @@ for (const [kind, wait] of Object.entries({ timeouts: timed, races: raced })) {
   });
 
   t.test(`a wait that replaces a loop of ${kind} goes on waiting`, async (t) => {
-    const { deploy, force, pay } = await started(t);
+    const { deploy, force, pay, steps } = await started(t);
     await deploy(reminding, 2.5);
     t.equal(await force(plain), 'waits');
     await pay();
     t.equal(await deploy(plain), 500);
+    if (wait === raced) {
+      // The run has gone on without deciding the last race, so the old code would add that decision at a point it has passed.
+      t.equal(await deploy(reminding), 'held');
+      t.equal(await deploy(plain), 500, 'the hold has changed nothing');
+      t.equal(await force(reminding), 500, 'old code sees the event too, once it is accepted');
+    }
+    t.equal(await deploy(reminding), 500, 'old code sees the event too');
+    t.strictSame(await steps(), ['remind 0', 'remind 1'], 'and sends no further reminder');
   });
 
   t.test(`a retry after a broken deployment keeps the event of a loop of ${kind}`, async (t) => {
