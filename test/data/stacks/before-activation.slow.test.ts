@@ -1,4 +1,5 @@
 // @shares-process
+import { strictEqual } from 'node:assert';
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
@@ -7,10 +8,12 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
-import { MapOp } from '../../../lib/data/maps/operations.ts';
+import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { startServer } from '../../../lib/server/index.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { AS_OBJECTS, writeRequest } from '../../../lib/machine/shared/operation-codec.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';
@@ -29,17 +32,28 @@ async function redisClientOf(t: Ending, node: RaftNode): Promise<RespClient> {
 const PIPELINE = ['LPUSH s a b c', 'LTRIM s 0 1', 'LMOVE s t LEFT LEFT', 'LPUSH s d', 'LRANGE s 0 -1'];
 const REPLIES = ':3 +OK $1 c :2 *2 $1 d $1 b';
 
-/** Three upgraded nodes whose stacks are still at level 3. */
+const OLD_LEVELS: Readonly<Record<string, string>> = { 'level:4': 'level:3', 'map.level:7': 'map.level:6' };
+
+/** Three upgraded nodes. The stored level of their stacks is below the baseline, and that of their maps is the baseline. */
 async function upgradedCluster(t: Ending): Promise<NodeCluster> {
-  const machineOf = () => Object.assign(new StackMachine(), { features: ['release-2', 'level:3'] });
+  const features = builtInMachine().features!.map((feature) => OLD_LEVELS[feature] ?? feature);
+  const machineOf = () => Object.assign(builtInMachine(), { features });
   const cluster = await NodeCluster.start(t, 3, { machineOf });
   await (await cluster.leader()).ready();
-  cluster.machineOf = () => new StackMachine();
+  strictEqual(levelsOf(await cluster.leader()), 'level:3 map.level:6');
+  cluster.machineOf = builtInMachine;
   for (const id of [1, 2, 3]) await cluster.stop(id);
   const nodes = await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
   await Promise.all(nodes.map((node) => node.ready()));
   return cluster;
 }
+
+const levelsOf = (node: RaftNode): string =>
+  node
+    .members()
+    .features.filter((feature) => /^(map\.)?level:/.test(feature))
+    .toSorted()
+    .join(' ');
 
 const finalizations = ({ logs }: NodeCluster) =>
   logs.filter(({ level, code }) => level === 'warn' && code === 'UPGRADE_FINALIZED');
@@ -48,35 +62,46 @@ t.test('the command that finalizes an upgrade is named once, without its values'
   const cluster = await upgradedCluster(t);
   await using client = Client.local(await cluster.leader());
   await client.stack('s').push(1);
-  t.strictSame(finalizations(cluster), []);
-  t.strictSame([await client.stack('secret').trim(1), await client.stack('s').clear()], [0, 1]);
+  t.strictSame([await client.stack('s').trim(1), finalizations(cluster)], [0, []]);
+  // A handle would leave `kept` out until its level is active.
+  const putKept = (name: string): Promise<unknown> => {
+    const out = new ByteWriter();
+    writeRequest(
+      out,
+      Maps.put,
+      { name, key: 'secret', value: 'secret', ttlMs: 60_000, kept: true },
+      AS_OBJECTS,
+    );
+    return client.command(out.buffer.subarray(0, out.position));
+  };
+  await putKept('secret');
+  await putKept('m');
+  t.equal(finalizations(cluster).length, 1);
   t.match(finalizations(cluster), [
     {
       fields: { needsOperator: true },
-      message: /^the command "trim" needs level:4, .*rollback .* no longer possible/,
+      message: /^the command "[a-z. ]*put" needs map\.level:7, .*rollback .* no longer possible/,
     },
   ]);
+  t.notMatch(JSON.stringify(finalizations(cluster)), /secret/);
 });
 
 t.test('no Redis command finalizes an upgrade', async (t) => {
   const cluster = await upgradedCluster(t);
-  const nodes = cluster.nodes;
   const leader = await cluster.leader();
   const redis = await redisClientOf(
     t,
-    nodes.find((node) => node !== leader)!,
+    cluster.nodes.find((node) => node !== leader)!,
   );
 
-  await redis.say('LPUSH s a b c');
-  for (const command of ['LTRIM s 0 0', 'LMOVE s t LEFT LEFT', 'BLMOVE s t LEFT LEFT 0'])
-    t.match(await redis.say(command), /^-UNSUPPORTED .*cordwood activate/, command);
-  t.equal(await redis.say('LPOP s', 'LINDEX s -1', 'LRANGE s 0 0', 'DEL s'), '$1 c $1 a *1 $1 b :1');
-  t.ok(leader.members().features.includes('level:3'));
-
-  const client = Client.local(leader);
-  t.teardown(() => client.close());
-  await client.admin.activateFeatures();
   t.equal(await redis.say('LTRIM s 0 0', ...PIPELINE), `+OK ${REPLIES}`);
+  t.equal(await redis.say('BLMOVE s t LEFT LEFT 0', 'DEL s'), '$1 d :1');
+  t.match(await redis.say('MAP PUT m k v'), /^:\d+$/);
+  t.equal(levelsOf(leader), 'level:4 map.level:6');
+
+  await using client = Client.local(leader);
+  await client.admin.activateFeatures();
+  t.equal(levelsOf(leader), 'level:4 map.level:7');
   t.strictSame(finalizations(cluster), [], 'an operator who activates needs no warning');
 });
 
