@@ -53,6 +53,10 @@ t.test(
       stack.push(6),
       refused(stack.pop()),
       stack.push(7),
+      client.stack('old').push(8),
+      client.stack('old').move('new'),
+      refused(client.stack('old').move('new', { waitMs: 1000 })),
+      client.stack('old').drop(),
       refused(queue.take()),
       queue.push('second'),
       refused(client.lock('l').tryAcquire()),
@@ -65,6 +69,7 @@ t.test(
       client.close(),
     ]);
     t.strictSame(await other.stack('s').popMany(4), [7, 6, 5, 1]);
+    t.strictSame(await other.stack('new').range(), [8], 'a move is sent, or the drop would delete its value');
     t.match(await other.queue('q').status(), { waiting: 2 });
     t.strictSame([await other.map('m').get('k'), await other.counter('c').get()], [1, 2]);
     t.strictSame((await other.lock('l').state()).holders, []);

@@ -4,6 +4,7 @@ import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
 import type { Client } from '../../../lib/client/index.ts';
 import { Maps } from '../../../lib/data/maps/operations.ts';
+import { renamed } from '../../../lib/data/stacks/resp.ts';
 import { MAX_STEPS, Transactions } from '../../../lib/data/transactions/operations.ts';
 import { planOf } from '../../../lib/operations/operation-plan.ts';
 import { sendBody } from '../../../lib/operations/run-operation.ts';
@@ -291,11 +292,12 @@ function respCommand(costly: CostlyRequest, shape: Shape, given: Fields): Buffer
       return Array<string>(count).fill(jsonValue(shape, bytes));
     }
     if (one === field) return [jsonContent(costly, shape, given)];
-    return one.name in given ? [wordOf(given[one.name])] : [];
+    return one.name in given ? [wordOf(given[one.name]) + (one.type === 'time' ? 'ms' : '')] : [];
   };
   const flags = [...options].flatMap(([flag, one]) => wordsOf(one).map((word) => `${flag}=${word}`));
   if (field !== undefined && field.type !== 'data') flags.push('--json-value');
-  return respWords([...words, ...flags, ...args.flatMap(({ field: one }) => wordsOf(one))]);
+  const group = renamed.has(operation) ? ['stack'] : [];
+  return respWords([...group, ...words, ...flags, ...args.flatMap(({ field: one }) => wordsOf(one))]);
 }
 
 function wordOf(content: unknown): string {

@@ -10,9 +10,7 @@ import { heldFor, parked, type Working, working } from './support/rig.ts';
 const { client } = await startTestNode({ now: START_MS + 60_000, after: (close) => t.teardown(close) });
 const recording = JSON.parse(gunzipSync(readFileSync(FIXTURE)).toString()) as Recording;
 
-type Name = keyof typeof HISTORIES;
-
-async function upgraded(t: Test, name: Name) {
+async function upgraded(t: Test, name: string) {
   const flow = client.workflow(t.name);
   const effects: string[] = [];
   for (const [key, value] of Object.entries(recording[name]!))
@@ -31,12 +29,12 @@ async function upgraded(t: Test, name: Name) {
     await parked(flow);
     return worker;
   };
-  const latest = HISTORIES[name].past.findLast((one) => !one.startsWith('>'))!;
+  const latest = HISTORIES[name]!.past.findLast((one) => !one.startsWith('>'))!;
   return { flow, effects, define, deploy, latest };
 }
 
 /** The events that each run still needs, and the steps that it then executes. */
-const REST: Partial<Record<Name, [events: string[], steps: string[]]>> = {
+const REST: Record<string, [events: string[], steps: string[]]> = {
   unchanged: [['two'], ['z']],
   parallel: [['one', 'two'], ['z']],
   removed: [['one'], ['z']],
@@ -67,7 +65,7 @@ const REST: Partial<Record<Name, [events: string[], steps: string[]]>> = {
 };
 for (const [name, [events, steps]] of Object.entries(REST))
   t.test(`${name}: the run finishes with its latest code`, async (t) => {
-    const { flow, effects, define, deploy, latest } = await upgraded(t, name as Name);
+    const { flow, effects, define, deploy, latest } = await upgraded(t, name);
     t.strictSame(await define(latest).check(), []);
     const { errors } = await deploy(latest);
     for (const event of events) {
@@ -77,7 +75,7 @@ for (const [name, [events, steps]] of Object.entries(REST))
     t.strictSame([(await flow.get('r'))!.state, effects, errors], ['done', steps, []]);
   });
 
-const HELD: [Name, code: string][] = [
+const HELD: [string, code: string][] = [
   ['removed', 'renamed ?one z'],
   ['parallel', 'renamed+?one ?two z'],
   ['removed, and interrupted', 'a ?one renamed z'],

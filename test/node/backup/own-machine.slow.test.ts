@@ -51,7 +51,12 @@ async function restore(store: MemoryStore, directory: string, index?: number): P
   const warnings: string[] = [];
   const steps = { owner: null, warn: (text: string) => void warnings.push(text) };
   const beginning = beginningAt(point, { members, restoration: Restoration.skipsIds }, steps);
-  await streamNewDirectory(new NodeDisk(), directory, { clusterId: 'new', nodeId: 1, members }, beginning);
+  await streamNewDirectory(
+    new NodeDisk(),
+    directory,
+    { clusterId: 'new', nodeId: 1, members, origin: 'a backup' },
+    beginning,
+  );
   return warnings;
 }
 

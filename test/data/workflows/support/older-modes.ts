@@ -10,8 +10,8 @@ import { root } from '../../../support/root.ts';
 import { until } from '../../../support/until.ts';
 import { all, DAY_MS } from './rig.ts';
 
-export const FIXTURE = path.join(root, 'test/fixtures/workflow-modes-0.13.0.json.gz');
-export const START_MS = Date.UTC(2030, 0, 1);
+export const FIXTURE: string = path.join(root, 'test/fixtures/workflow-modes-0.13.0.json.gz');
+export const START_MS: number = Date.UTC(2030, 0, 1);
 
 /**
  * Returns the code that a text describes. A word is a step, `?x` a wait, `?x!` a wait with a timeout, `a+b` two in parallel,
@@ -45,7 +45,7 @@ export interface History {
   readonly past: readonly string[];
 }
 
-export const HISTORIES = {
+export const HISTORIES: Readonly<Record<string, History>> = {
   unchanged: { past: ['a ?one ?two z', '>one'] },
   parallel: { past: ['a+?one ?two z'] },
   removed: { past: ['a b ?one z', 'a ?one z'] },
@@ -66,7 +66,7 @@ export const HISTORIES = {
   inferred: { strict: true, past: ['a b ?one z'] },
   declared: { strict: 'declared', past: ['a b ?one z'] },
   'declared, and held': { strict: 'declared', past: ['a b stop z', 'a stop z'] },
-} as const satisfies Record<string, History>;
+};
 
 /** By the name of a history: the entries of its workflow's map. */
 export type Recording = Record<string, Record<string, unknown>>;
@@ -77,7 +77,7 @@ async function record(checkout: string): Promise<Recording> {
   };
   const { client, close } = await testing.startTestNode({ now: START_MS });
   const recording: Recording = {};
-  for (const [name, { strict, past }] of Object.entries<History>(HISTORIES)) {
+  for (const [name, { strict, past }] of Object.entries(HISTORIES)) {
     const flow = client.workflow(name);
     await flow.start(null, { id: 'r' });
     let text = '';
