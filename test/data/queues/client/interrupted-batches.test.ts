@@ -119,6 +119,14 @@ for (const [name, handler] of Object.entries<(jobs: Job[]) => unknown>({
   'promises in another order': (jobs) => jobs.reverse().map(send),
   'promises for only some jobs': (jobs) => jobs.filter(({ value }) => value !== 3).map(send),
   'promises by job ID': (jobs) => new Map(jobs.map((job) => [job.id, send(job)])),
+  // With three jobs, there are as many chunks as jobs, and the failure is in the first.
+  'entries in chunks': (jobs) =>
+    Promise.all([jobs.slice(0, 2), jobs.slice(2), []].map((chunk) => Promise.allSettled(chunk.map(send)))),
+  'entries in an object': async (jobs) => ({ results: await Promise.allSettled(jobs.map(send)) }),
+  'promises in nested arrays': (jobs) => [jobs.map(send)],
+  'a Set of promises': (jobs) => new Set(jobs.map(send)),
+  'promises in its results': (jobs) => jobs.map(async (job) => ({ sent: send(job) })),
+  'promises behind promises': (jobs) => ({ later: Promise.resolve(new Map([['all', jobs.map(send)]])) }),
   'one caught error': (jobs) => Promise.all(jobs.map(send)).catch((error: unknown) => error),
 }))
   t.test(`a batch that returns ${name} fails only the job whose work has failed`, async (t) => {
@@ -182,6 +190,7 @@ for (const method of ['work', 'workInBatches'] as const)
 
 for (const [name, handler] of Object.entries<(jobs: Job[]) => unknown>({
   'an array': (jobs) => jobs.map(function* () {}),
+  'an object': () => ({ results: (function* () {})() }),
   'a Map': (jobs) => new Map(jobs.map((job) => [job, (async function* () {})()])),
 }))
   t.test(`${name} of generators fails its jobs`, async (t) => {
@@ -224,4 +233,28 @@ t.test('a step that is a generator function does not succeed', async (t) => {
   const flow = own.workflow('generator', (run) => run.step('pay', function* () {}, { maxTries: 1 }));
   void flow.work(QUIET);
   t.match(await heldFor(flow, await flow.start(null)), /generator function/);
+});
+
+for (const method of ['work', 'workInBatches'] as const)
+  t.test(`an iterator fails its jobs in ${method}`, async (t) => {
+    const { queue } = await filled(t);
+    await queue[method](() => [1].values(), { ...QUIET, untilEmpty: true });
+    t.equal((await queue.stats())!.failed, 3);
+    for await (const { reason } of queue.failed()) t.match(reason, /iterator, which nothing will run/);
+  });
+
+t.test('a result succeeds although it contains an error, a cycle or a getter that throws', async (t) => {
+  const { queue } = await filled(t);
+  const result = {
+    warnings: [new Error('slow')],
+    payment: { status: 'rejected', reason: 'no funds', amount: 5 },
+    receipt: Promise.resolve({ next: 'page' }),
+    children: [] as unknown[],
+    get closed(): never {
+      throw new Error('closed');
+    },
+  };
+  result.children = Array.from({ length: 1000 }, () => ({ parent: result }));
+  await queue.workInBatches((jobs) => jobs.map(() => result), { untilEmpty: true });
+  t.hasStrict((await queue.stats())!.totals, { done: 3, failedTries: 0 });
 });

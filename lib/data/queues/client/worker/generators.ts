@@ -1,12 +1,14 @@
-import { types } from 'node:util';
 import { UnrecoverableError } from '../failure.ts';
 
-/* A call of a generator function returns before its body has run, so that return must never count as success. */
+/* A generator, or an iterator such as `jobs.values().map(send)`, works only when it is read, so its return is no success. */
 
-/** Returns the error of a handler that has returned a generator, as the wrapper of a generator function does. */
+/** Returns the error of a handler that has returned an iterator, as the wrapper of a generator function does. */
 export function generatorError(returned: unknown): UnrecoverableError | undefined {
-  if (typeof returned !== 'object' || !types.isGeneratorObject(returned)) return undefined;
+  if (typeof returned !== 'object' || returned === null) return undefined;
+  if (!(Symbol.iterator in returned || Symbol.asyncIterator in returned)) return undefined;
+  if (typeof (returned as { next?: unknown }).next !== 'function') return undefined;
   return new UnrecoverableError(
-    'the handler returned a generator, which nothing will run: use an async function, and then retry the job',
+    'the handler returned a generator or another iterator, which nothing will run: ' +
+      'use an async function that awaits its work, and then retry the job',
   );
 }
