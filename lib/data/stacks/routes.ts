@@ -19,7 +19,10 @@ export function routes(): Route[] {
     plainRoute('/sCreate', Stacks.create, { shows: 'name created', text: '{name}' }, created),
     plainRoute('/sId', Stacks.exists, { text: '{name}' }, ({ body }, { exists }, reply) => {
       if (exists === true) return reply;
-      throw new CordwoodError('NOT_FOUND', `stack ${JSON.stringify(utf8Of(body))} does not exist`);
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `stack ${JSON.stringify(utf8Of(withoutMark(body)))} does not exist`,
+      );
     }),
     plainRoute('/sPush', Stacks.push),
     plainRoute('/sPop', Stacks.pop),
@@ -64,8 +67,8 @@ function plainRoute(path: string, operation: Operation, own: View = {}, after?: 
     path,
     right: operation.right,
     handle: (request) => {
-      refuseJson(request);
-      const { body } = request;
+      const body = withoutMark(request.body);
+      refuseJson(request, body);
       const end = operation === Stacks.push ? body.indexOf(COMMA) : body.length;
       if (end === -1) throw malformed('sPush takes NAME,VALUE: the comma is missing');
       const name = asBuffer(body).toString(undefined, 0, end);
@@ -83,11 +86,16 @@ function plainRoute(path: string, operation: Operation, own: View = {}, after?: 
   };
 }
 
+/** Editors on Windows begin a file with a byte order mark, and `curl -d @FILE` sends it. */
+function withoutMark(body: Uint8Array): Uint8Array {
+  return body[0] === 0xef && body[1] === 0xbb && body[2] === 0xbf ? body.subarray(3) : body;
+}
+
 /**
  * Refuses `{"name":"jobs","value":1}`, which would become the stack `{"name":"jobs"`. Programs that send everything as
  * JSON may still send the text itself.
  */
-function refuseJson({ body, incoming }: Request): void {
+function refuseJson({ incoming }: Request, body: Uint8Array): void {
   const type = incoming.headers['content-type'] ?? '';
   if (/\bjson\b/i.test(type) && /^\s*[[{"]/.test(Buffer.from(body.subarray(0, 16)).toString('latin1')))
     throw malformed('this request takes text: NAME, or NAME,VALUE. For JSON, see /v1/stacks in GET /');

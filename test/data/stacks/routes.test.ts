@@ -251,3 +251,18 @@ function nested(depth: number): unknown {
   for (let i = 0; i < depth; i++) value = [value];
   return value;
 }
+
+t.test('a byte order mark before the body of a plain request is no part of the name', async (t) => {
+  const answers = async (mark: string): Promise<unknown[]> => {
+    const all: unknown[] = [];
+    for (const path of ['/sCreate', '/sId', '/sPush', '/sTop', '/sSize', '/sPop']) {
+      const body = `${mark}marked${path === '/sPush' ? ',\ufeffv' : ''}`;
+      const { status, text } = await ask(port, path, { method: 'POST', body });
+      all.push([status, text]);
+    }
+    const headers = { 'content-type': 'application/json' };
+    all.push((await ask(port, '/sPush', { method: 'POST', headers, body: `${mark}{"a":1,"b":2}` })).status);
+    return [...all, await json('DELETE', '/v1/stacks/marked')];
+  };
+  t.strictSame(await answers('\ufeff'), await answers(''));
+});
