@@ -5,6 +5,7 @@ import {
   request as sendHttp,
 } from 'node:http';
 import type { Socket } from 'node:net';
+import { tokenWithheld } from '../../lib/client/link/node-connection.ts';
 import { clientSettings, type ClientSettings } from '../../lib/client/options.ts';
 import { tlsError } from '../../lib/client/security/client-tls.ts';
 import { dial } from '../../lib/transport/sockets.ts';
@@ -56,7 +57,12 @@ export class HttpAsker {
     const request = sendHttp({ method, host, port, path, headers, createConnection: () => socket });
     request.end(body === undefined ? undefined : JSON.stringify(body));
     const response = new Promise<IncomingMessage>((resolve, reject) => {
-      request.once('response', resolve);
+      request.once('response', (answer) => {
+        if (answer.statusCode === 401 && token !== null && !isPrivate) {
+          reject(tokenWithheld(address));
+          request.destroy();
+        } else resolve(answer);
+      });
       request.on('error', reject);
     });
     return { request, response };

@@ -37,7 +37,7 @@ t.test('a peer port needs certificates or a trusted network', async (t) => {
 
 t.test('a client port needs tokens or a trusted network', async (t) => {
   const node = await (await NodeCluster.start(t, 1)).leader();
-  await t.rejects(startServer({ node, listen }), refusal(/client port.*--auth.*trustedNetwork/));
+  await t.rejects(startServer({ node, listen }), refusal(/client port.*--auth.*--certs.*trustedNetwork/));
   const auth = new AuthFile(t);
   for (const right of ['admin', 'backup'] as const) {
     auth.anonymous = ['read', right];
