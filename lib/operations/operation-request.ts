@@ -39,7 +39,7 @@ export interface OperationRequest {
 /** What `requestOf` needs to know of an operation. */
 interface RequestRules {
   readonly variants: readonly { readonly serves: (fields: Fields) => boolean; readonly variant: Operation }[];
-  /** The fields that are required, have a fallback or must not be null. Most optional fields need no check. */
+  /** The fields that are required, have a fallback, must not be null or narrow the operation. Most optional fields need no check. */
   readonly checked: readonly Field[];
   readonly views: Readonly<Record<Api, ResultView>>;
 }
@@ -54,7 +54,8 @@ const rulesOf = derived((operation: Operation): RequestRules => {
       variant: table.operations[name]!,
     })),
     checked: takes.filter(
-      ({ isOptional, fallback, ifNull }) => isOptional !== true || (fallback ?? ifNull) !== undefined,
+      ({ isOptional, fallback, ifNull, narrows }) =>
+        isOptional !== true || (fallback ?? ifNull ?? narrows) !== undefined,
     ),
     views: { http: view(at.http), command: view(at.command), line: view({ ...at.command, ...at.line }) },
   };
@@ -89,6 +90,10 @@ export function requestOf(
   for (const field of rules.checked) {
     const content = fields[field.name];
     if (content === null && field.ifNull !== undefined) throw malformed(`${label(field)} ${field.ifNull}`);
+    if (typeof content === 'string' && field.type === 'text' && isBadSelector(field, content))
+      throw malformed(
+        `${label(field)} must have ${field.min} to ${field.max} bytes, not ${Buffer.byteLength(content)}`,
+      );
     if (content !== undefined || field.name in fields) continue;
     if (field.isOptional !== true) throw malformed(`${label(field)} is missing`);
     if (field.fallback === undefined) continue;
@@ -96,6 +101,15 @@ export function requestOf(
     fields[field.name] = field.fallback;
   }
   return { operation, fields, view };
+}
+
+/** Whether the field narrows an operation, and the state machine refuses this content. Such a command selects nothing. */
+export function isBadSelector({ narrows, type, min, max }: Field, content: unknown): boolean {
+  if (narrows !== true || content === undefined || content === null) return false;
+  if (type === 'flag') return typeof content !== 'boolean';
+  if (typeof content !== (type === 'text' ? 'string' : 'number')) return true;
+  const size = typeof content === 'string' ? Buffer.byteLength(content) : (content as number);
+  return size < min || size > max;
 }
 
 /** Refuses a field of the named operation that its variant would ignore. */

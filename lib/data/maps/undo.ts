@@ -11,6 +11,7 @@ import {
   itemsIn,
   runOn,
 } from '../../operations/data-copy.ts';
+import { isBadSelector } from '../../operations/operation-request.ts';
 import { MapOp, Maps } from './operations.ts';
 import { ENDED_AT_ONCE } from './state/map-part.ts';
 
@@ -24,6 +25,7 @@ export const WRITING_OPS: readonly number[] = [
 
 export function deletionOf([, name, given, after]: Elements): Deletion | null {
   if (typeof name !== 'string' || typeof after === 'string') return null;
+  if (Maps.clear.takes.some((field) => field.name === 'prefix' && isBadSelector(field, given))) return null;
   const prefix = typeof given === 'string' ? given : '';
   return {
     text: `map clear ${name} ${prefix}`.trim(),

@@ -12,6 +12,7 @@ import {
   type Stash,
   tryOn,
 } from '../../operations/data-copy.ts';
+import { isBadSelector } from '../../operations/operation-request.ts';
 import { pushSteps } from './job-pushes.ts';
 import { MOVED_AT_ONCE } from './limits.ts';
 import { QueueOp, Queues } from './operations.ts';
@@ -31,7 +32,9 @@ export function deletionOf(command: Elements): Deletion | null {
       name,
       capture: () => captureSchedule(name, which),
     };
-  const { id, from } = fieldsOf(command);
+  const fields = fieldsOf(command);
+  if (Queues.discard.takes.some((field) => isBadSelector(field, fields[field.name]))) return null;
+  const { id, from } = fields;
   if (typeof from === 'number' && from > 1) return null;
   return {
     text: `queue discard ${name}${typeof id === 'number' ? ` ${id}` : ''}`,

@@ -9,13 +9,14 @@ import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
-import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { QueueOp, Queues } from '../../../lib/data/queues/operations.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeCommand, setDistance } from '../../../protocol/client/client-codec.ts';
 import { encodeKeyedCommand } from '../../protocol/support/request-frames.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
+import type { Fields } from '../../../protocol/operations/operation.ts';
 import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
 
 await t.test('of the decisions about CRDTs, only drops are listed, and each once', async (t) => {
@@ -81,5 +82,31 @@ await t.test('a command is a duplicate only if the cluster would not apply it ag
   t.equal(
     await listed([keyed('a'), numbered(7, 1, encodeValue([NamespaceOp.drop, 'shop'])), keyed('a')]),
     '1 2 3',
+  );
+});
+
+await t.test('a deletion whose selector the cluster has refused is not listed', async (t) => {
+  const discard = (fields: Fields): Uint8Array =>
+    encodeValue([QueueOp.discard, ...Queues.discard.sends.map(({ name }) => fields[name] ?? null)]);
+  const commands = await DestructiveCommands.load();
+  for (const [i, body] of [
+    encodeValue([MapOp.clear, 'm', '']),
+    encodeValue([MapOp.clearAtOnce, 'm', 5]),
+    discard({ name: 'q', group: '' }),
+    discard({ name: 'q', group: 'g'.repeat(256) }),
+    discard({ name: 'q', id: '5' }),
+    encodeValue([MapOp.clear, 'all', null]),
+    encodeValue([MapOp.clear, 'some', 'a']),
+    discard({ name: 'all' }),
+    discard({ name: 'some', group: 'g'.repeat(255) }),
+    discard({ name: 'one', id: 5 }),
+  ].entries()) {
+    const out = new ByteWriter(256);
+    encodeCommand(out, 1, 0, 0, 0, body);
+    commands.read(encodeRecord(EntryKind.batch, 1, i + 1, 0, out.take()));
+  }
+  t.strictSame(
+    commands.found.map(({ command }) => command),
+    ['map clear all', 'map clear some a', 'queue discard all', 'queue discard some', 'queue discard one 5'],
   );
 });
