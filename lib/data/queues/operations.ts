@@ -246,7 +246,7 @@ export const Queues: Operations<
       answers: takenJob,
       removes: 'job',
       includes: ['giveBack', 'cancelled'],
-      empty: 'no job waits in the queue {name}',
+      empty: 'no job waits in the queue {name}, or the queue is paused',
       text: '{id}\t{token}\t{tries}\t{value}',
       http: 'POST /v1/queues/:name/take',
       command: 'queue take <name>',
@@ -261,7 +261,7 @@ export const Queues: Operations<
       answers: list('jobs', takenJob),
       lists: 'jobs',
       removes: 'job',
-      empty: 'no job waits in the queue {name}',
+      empty: 'no job waits in the queue {name}, or the queue is paused',
       text: '{id}\t{token}\t{tries}\t{value}',
     }),
     ack: write(

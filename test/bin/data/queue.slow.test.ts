@@ -29,7 +29,7 @@ async function check(t: Test, args: string, code: number, stdout: RegExp, stderr
 }
 
 t.test('jobs can be used from the shell', async (t) => {
-  await check(t, 'take mail', 1, /^$/, /EMPTY no job waits in the queue "mail"/);
+  await check(t, 'take mail', 1, /^$/, /EMPTY no job waits in the queue "mail", or the queue is paused/);
   // So long that nothing ends meanwhile.
   await check(t, 'set mail --lease 3600000ms --backoff 600000ms', 0, /^set\n$/);
   await check(t, 'push mail one two', 0, /^1\n2\n$/);
@@ -171,7 +171,7 @@ t.test('nc has lines for queues', async (t) => {
     'ok',
     `ERR CONFLICT the lease of job ${id} has ended: the job is no longer yours`,
     'ERR MALFORMED usage: ack QUEUE ID TOKEN [--result]',
-    'ERR EMPTY no job waits in the queue "none"',
+    'ERR EMPTY no job waits in the queue "none", or the queue is paused',
   ]);
   t.match(answers[4], /^\{"name":"lines","waiting":1,/);
   t.equal(answers[5], 'ERR MALFORMED usage: enqueue QUEUE VALUE');
