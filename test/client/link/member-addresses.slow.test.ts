@@ -24,8 +24,11 @@ t.test('a client that logs in at one address continues elsewhere when that port 
   const file = new AuthFile(t);
   const token = file.add('app', ['read', 'write']);
   file.write();
-  const server = await startServer({ node: leader, listen: { port: 0 }, auth: file.path });
-  t.teardown(() => server.close());
+  const servers = await Promise.all(
+    IDS.map((id) => startServer({ node: cluster.node(id), listen: { port: 0 }, auth: file.path })),
+  );
+  t.teardown(() => Promise.all(servers.map((one) => one.close())));
+  const server = servers[leader.id - 1]!;
   const stranger = new BinaryClient(server.port);
   t.notOk(
     'members' in ((await stranger.frame(1)).value as Welcome),
@@ -35,7 +38,7 @@ t.test('a client that logs in at one address continues elsewhere when that port 
 
   // The leader's own address is unreachable too, so only the list of members can help.
   const open: OpenChannel = (address) =>
-    new TcpChannel(address === addressOf(leader.id) ? server.address : address);
+    new TcpChannel(servers[IDS.map(addressOf).indexOf(address)]?.address ?? address);
   await using client = await Client.connect({ addresses: [server.address], token, timeoutMs: 60_000 }, open);
   t.equal(await client.stack('a').push(1), 1);
   await server.close();

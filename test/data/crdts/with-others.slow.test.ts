@@ -1,6 +1,5 @@
 // @shares-process
 // Where CRDTs meet the rest of the server.
-import { once } from 'node:events';
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
@@ -63,9 +62,7 @@ t.test('on one node', async (t) => {
     outcome: 'not_applied',
   });
   const ofQueries = { level: 'bounded', maxStalenessMs: 5000 } as never;
-  const warned = once(process, 'warning');
-  t.equal(await client.merged.counter('c').get(ofQueries), 0, 'a harmless option is not refused');
-  t.match(await warned, [{ message: /level/ }]);
+  await t.rejects(client.merged.counter('c').get(ofQueries), { code: 'BAD_OPTION', message: /level/ });
   const work = client.transaction((tx) => {
     tx.map('m').put('k', 1);
     return (tx as unknown as Client).merged;

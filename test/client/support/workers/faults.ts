@@ -17,7 +17,7 @@ import {
 
 /** A cluster with the queue or stack `q`, and workers in processes of their own. */
 class Scene {
-  readonly deployment: Deployment = new Deployment({ seed: 1 });
+  readonly deployment: Deployment = new Deployment({ seed: Number(process.env.SEED ?? 1) });
   /** The values with which handlers were called. */
   readonly runs: unknown[] = [];
   readonly #kind: WorkerKind;
@@ -166,6 +166,8 @@ export const FAULTS: Behaviours = {
       network.breakPipes(place);
       await deployment.sleep(12_000);
       network.heal();
+      // The simulation never ends a client's look-up, so its handshake timeout cannot end the dials that the cut has stalled.
+      network.breakPipes(place);
       await deployment.sleep(15_000);
       for (const i of workers.keys()) await scene.add([`${i}later`], `q${i}`);
       await deployment.until('all workers take values again', () => runs.size === 20);
