@@ -285,14 +285,19 @@ t.test(
     await once(other, 'listening');
     t.teardown(() => other.close());
     const taken = `127.0.0.1:${(other.address() as AddressInfo).port}`;
-    const start = (address: string): Promise<RaftNode> =>
-      RaftNode.start({ id: 1, cluster: [address], dataDir, machine: new StackMachine() });
+    const start = (...cluster: string[]): Promise<RaftNode> =>
+      RaftNode.start({ id: 1, cluster, dataDir, machine: new StackMachine() });
     await t.rejects(start(taken), { code: 'ADDRESS_IN_USE' });
     const [free] = await freePorts(1);
     const started = await start(`127.0.0.1:${free}`);
     await started.ready();
     await started.close();
-    await t.rejects(start(taken), { code: 'WRONG_CLUSTER' }, 'the directory is in use since then');
+    // A program's only node may change its address, so this list has two.
+    await t.rejects(
+      start(taken, `127.0.0.1:${free}`),
+      { code: 'WRONG_CLUSTER' },
+      'the directory is in use since then',
+    );
   },
 );
 
