@@ -127,7 +127,9 @@ const overResp =
   async (address, script) => {
     const redis = new Redis(`redis://${address}`);
     const replies: Promise<string>[] = [];
-    for (const [name, ...args] of script) {
+    for (const words of script) {
+      // Redis has other commands of these names.
+      const [name, ...args] = /^(move|rename|exists)$/.test(words[0]!) ? ['stack', ...words] : words;
       replies.push(
         redis
           .call(name!, ...args)
