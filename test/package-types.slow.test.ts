@@ -73,7 +73,11 @@ t.test('an option that may be left out may be undefined', async (t) => {
         if (!mayBeUndefined(option)) strict.add(`${taken.name}.${option.name.getText()}`);
     }
   }
-  t.strictSame([...strict], []);
+  // An undefined condition would make a write unconditional, so it is refused.
+  t.strictSame(
+    [...strict].filter((option) => !/\.if(Revision|Lock)$/.test(option)),
+    [],
+  );
 });
 
 /** What docs and the README ask of a project in TypeScript, and nothing laxer: the declarations are checked as well. */

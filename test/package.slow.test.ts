@@ -112,8 +112,7 @@ t.test('the tarball has all that its pages link to, and neither sources nor maps
 
 t.test('types come before code in every export', async (t) => {
   for (const target of Object.values(manifest.exports))
-    if (typeof target !== 'string')
-      t.strictSame(Object.keys(target), ['module', 'require', 'types', 'default']);
+    if (typeof target !== 'string') t.strictSame(Object.keys(target), ['require', 'types', 'default']);
 });
 
 t.test('an ES module, on the versions of Node that have what it needs', async (t) => {

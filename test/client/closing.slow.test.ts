@@ -65,7 +65,6 @@ t.test(
       client.counter('c').add(2),
       client.topic('news').publish('hello'),
       client.cache('cached', { ttlMs: 600_000 }).set('k', 1),
-      client.merged.counter('likes').add(1),
       client.close(),
     ]);
     t.strictSame(await other.stack('s').popMany(4), [7, 6, 5, 1]);

@@ -114,7 +114,6 @@ t.test('a call refuses an option of another call without which it would do somet
     [(options) => client.stack('others').clear(options), { prefix: 'a' }],
     [(options) => client.counter('others').add(1, options), { key: 'k', delayMs: 1 }],
     [(options) => map.get('b', options), { ttlMs: 60_000 }],
-    [(options) => client.merged.map('others').get('b', options), { level: 'linearizable' }],
   ];
   for (const [call, refused] of calls)
     for (const [name, value] of Object.entries(refused))

@@ -38,7 +38,7 @@ t.test('the welcome has the content described in PROTOCOL.md', async (t) => {
   node.setLeader({ id: 2, address: '127.0.0.1:9' });
   t.match((await client.frame(2)).value, { leader: { id: 2, address: '127.0.0.1:9' } });
   node.setLeader(null);
-  t.strictSame((await client.frame(3)).value, { leader: null });
+  t.strictSame((await client.frame(3)).value, { leader: null, levels: {} });
   t.equal(client.frames[2]!.kind, Kind.leader);
   client.destroy();
 });

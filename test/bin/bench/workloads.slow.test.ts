@@ -35,7 +35,7 @@ async function run(
           const call = () => member.apply(target, args) as Promise<object | undefined>;
           if (key === method && ++calls === 4) return fault(call);
           if (key === 'take') return call().then((job) => job && wrap(job));
-          return key === 'map' || key === 'queue' ? wrap(call()) : call();
+          return key === 'map' || key === 'queue' || key === 'stack' ? wrap(call()) : call();
         };
       },
     });

@@ -107,7 +107,7 @@ t.test('nc has lines for locks', async (t) => {
   const answers = text(output);
   const ended = converse(remote, input, output, { timeout: 5000, window: 16, json: false }, false);
   input.end(
-    'lock a me\nlock a me 60000\nlock a you\nholder a\nunlock a you\nunlock a me\nholder a\nlock a\nlock a b c\n',
+    'lock a me\nlock a me 60s\nlock a you\nholder a\nunlock a you\nunlock a me\nholder a\nlock a\nlock a b c\n',
   );
   t.equal(await ended, 2);
   output.end();

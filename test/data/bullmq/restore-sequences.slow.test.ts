@@ -237,6 +237,7 @@ async function runSequence(dir: string, seed: number, isBull: boolean, log: stri
     );
     [calls, quietPoints, deletions] = [[], [], []];
     app = await start();
+    await cordwood('resume');
     quietPoints.push((await shipped(app.node)).index);
   }
 

@@ -28,7 +28,8 @@ t.test('a directory of a node that was killed', async (t) => {
   votes.close();
 
   await withNode(path, { hours: 4 }, async (client, node) => {
-    for (const level of ['engine-level:5', 'queue.level:5', 'lock.level:3'])
+    // The data has engine and queue level 5, which the leader raises to the baseline.
+    for (const level of ['engine-level:7', 'queue.level:6', 'lock.level:3'])
       t.ok(node.core.config.features!.includes(level), level);
     const effects: string[] = [];
     const order = client.workflow('order', ORDER, orderCode(effects));
