@@ -69,4 +69,7 @@ t.test('on one node', async (t) => {
   });
   await t.rejects(work, { code: 'UNSUPPORTED', outcome: 'not_applied' });
   t.equal(await client.map('m').get('k'), undefined);
+  const closing = Client.local(node);
+  await Promise.all([closing.merged.counter('c').add(1), closing.close()]);
+  t.equal(await client.merged.counter('c').get(), 1, 'a close sends the earlier change');
 });
