@@ -17,7 +17,7 @@ import {
 
 /** A cluster with the queue or stack `q`, and workers in processes of their own. */
 class Scene {
-  readonly deployment: Deployment = new Deployment({ seed: Number(process.env.SEED ?? 1) });
+  readonly deployment: Deployment = new Deployment({ seed: 1 });
   /** The values with which handlers were called. */
   readonly runs: unknown[] = [];
   readonly #kind: WorkerKind;
