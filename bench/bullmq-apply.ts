@@ -5,7 +5,7 @@
  * A thousand jobs of 100 bytes are added, and then taken and completed, over and over. BullMQ's are not kept.
  */
 import { builtInMachine } from '../lib/built-in/machine.ts';
-import { BULL_OP } from '../lib/data/bullmq/state/calls.ts';
+import { BULL_OP } from '../lib/extensions/bullmq/state/calls.ts';
 import { QueueOp } from '../lib/data/queues/operations.ts';
 import { ByteWriter } from '../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../protocol/msgpack/msgpack.ts';

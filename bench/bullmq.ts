@@ -14,7 +14,7 @@ import {
   runMigrations,
   Worker,
 } from 'bullmq';
-import { BullPart, createCordwoodBackend } from '../lib/data/bullmq/public.ts';
+import { BullPart, createCordwoodBackend } from '../lib/extensions/bullmq/public.ts';
 import { Client, combine, RaftNode } from '../lib/index.ts';
 import { type Absent, present } from './peers/contestant.ts';
 import { NOT_INSTALLED, npmPeer } from './peers/npm-peer.ts';

@@ -6,7 +6,7 @@
 import { credentials, Metadata, Client as GrpcClient, type MethodDefinition } from '@grpc/grpc-js';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { loadGrpc } from '../lib/dapr/grpc.ts';
+import { loadGrpc } from '../lib/extensions/dapr/grpc.ts';
 import { present } from './peers/contestant.ts';
 import { PeerProcess } from './peers/peer-process.ts';
 import { startRedisState, type StateSystem } from './peers/stores/redis-state.ts';

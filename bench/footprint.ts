@@ -69,7 +69,7 @@ if (seconds > 0) {
     new bullmq.QueueEvents('q0', { connection: client });
     client.queue('own').work(() => {});
     client.workflow('flow', async () => {}).work();
-    for (let i = 0; i < 3; i++) new Server({ adapter: (${load(own, 'lib/adapters/socket-io.js')}).createAdapter(client) });
+    for (let i = 0; i < 3; i++) new Server({ adapter: (${load(own, 'lib/extensions/adapters/socket-io.js')}).createAdapter(client) });
     await sleep(${Math.min(seconds, 15) * 1000});
     const before = node.status().commitIndex;
     await sleep(${seconds * 1000});

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Server, type ServerOptions } from 'socket.io';
-import { createAdapter } from '../../lib/adapters/socket-io.ts';
+import { createAdapter } from '../../lib/extensions/adapters/socket-io.ts';
 import { Client, RaftNode } from '../../lib/index.ts';
 import { requirePeer } from '../peers/npm-peer.ts';
 import { answerCalls } from '../support/answer-calls.ts';

@@ -3,8 +3,8 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { Client } from '../../lib/client/index.ts';
-import { loadGrpc } from '../../lib/dapr/grpc.ts';
-import { type DaprServer, serveDapr } from '../../lib/dapr/serve-dapr.ts';
+import { loadGrpc } from '../../lib/extensions/dapr/grpc.ts';
+import { type DaprServer, serveDapr } from '../../lib/extensions/dapr/serve-dapr.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { type ConnectOptions, connectOptions } from '../../lib/command-line/connect-options.ts';
 import {

@@ -6,7 +6,7 @@
 import type { ClientOptions } from '../client/options.ts';
 import type { Client } from './client.ts';
 
-export * from '../data/bullmq/public.ts';
+export * from '../extensions/bullmq/public.ts';
 
 /** A `ConnectionOption` whose client has the methods of all built-in data types. */
 export type CordwoodConnection = Client | ClientOptions;

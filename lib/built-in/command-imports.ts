@@ -15,5 +15,5 @@ export const COMMAND_IMPORTS: readonly CommandImport[] = [
   { words: ['map', 'watch'], onlyReads: true, load: () => import('../data/maps/command.ts') },
   { words: ['lock'], load: () => import('../data/locks/command.ts') },
   { words: ['queue', 'work'], load: () => import('../data/queues/command.ts') },
-  { words: ['bullmq'], load: () => import('../data/bullmq/command.ts') },
+  { words: ['bullmq'], load: () => import('../extensions/bullmq/command.ts') },
 ];

@@ -6,7 +6,7 @@ export const COPY_IMPORTS: Readonly<Record<string, () => Promise<{ copy: DataCop
   stack: () => import('../data/stacks/copy.ts'),
   counter: () => import('../data/counters/copy.ts'),
   queue: () => import('../data/queues/copy.ts'),
-  bullmq: () => import('../data/bullmq/copy.ts'),
+  bullmq: () => import('../extensions/bullmq/copy.ts'),
 };
 
 /** Returns what a decision in the configuration has dropped; null if it has dropped nothing. */

@@ -1,4 +1,4 @@
-import { bullmq } from '../data/bullmq/index.ts';
+import { bullmq } from '../extensions/bullmq/index.ts';
 import { counters } from '../data/counters/index.ts';
 import { crdts } from '../data/crdts/index.ts';
 import { locks } from '../data/locks/index.ts';
@@ -7,7 +7,7 @@ import { namespaces } from '../data/namespaces/index.ts';
 import { queues } from '../data/queues/index.ts';
 import { stacks } from '../data/stacks/index.ts';
 import { transactions } from '../data/transactions/index.ts';
-import { workflows } from '../data/workflows/index.ts';
+import { workflows } from '../extensions/workflows/index.ts';
 import type { DataType } from '../operations/data-type.ts';
 
 /**

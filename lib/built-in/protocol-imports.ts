@@ -1,4 +1,4 @@
-import { bullmq } from '../data/bullmq/index.ts';
+import { bullmq } from '../extensions/bullmq/index.ts';
 import { locks } from '../data/locks/index.ts';
 import { maps } from '../data/maps/index.ts';
 import { stacks } from '../data/stacks/index.ts';
@@ -13,5 +13,5 @@ export const PROTOCOL_IMPORTS: ProtocolImports = new Map<DataType, ExtensionImpo
   [stacks, { http: () => import('../data/stacks/routes.ts'), resp: () => import('../data/stacks/resp.ts') }],
   [maps, { http: () => import('../data/maps/routes.ts') }],
   [locks, { http: () => import('../data/locks/routes.ts') }],
-  [bullmq, { http: () => import('../data/bullmq/routes.ts') }],
+  [bullmq, { http: () => import('../extensions/bullmq/routes.ts') }],
 ]);

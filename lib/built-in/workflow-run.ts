@@ -1,4 +1,4 @@
-import type { AnyEvents, RunSteps, StepOptions } from '../data/workflows/types.ts';
+import type { AnyEvents, RunSteps, StepOptions } from '../extensions/workflows/types.ts';
 import type { Transaction } from './transaction.ts';
 
 /** What the code of a workflow gets. `Events` has the types of the events' values, by their names. */

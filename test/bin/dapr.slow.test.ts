@@ -22,7 +22,7 @@ import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { root } from '../support/root.ts';
-import { type Answer, Sidecar } from '../dapr/support/sidecar.ts';
+import { type Answer, Sidecar } from '../extensions/dapr/support/sidecar.ts';
 import { PROGRAM, run } from './support/run-command.ts';
 import { distDirectory } from '../support/built.ts';
 

@@ -1,5 +1,5 @@
 import { getEventListeners } from 'node:events';
-import { BullConnection } from '../../lib/data/bullmq/client/bull-connection.ts';
+import { BullConnection } from '../../lib/extensions/bullmq/client/bull-connection.ts';
 import { Client } from '../../lib/index.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import t from '../support/tap.ts';

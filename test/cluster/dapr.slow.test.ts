@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from '../support/tap.ts';
-import { loadGrpc } from '../../lib/dapr/grpc.ts';
-import { serveDapr } from '../../lib/dapr/serve-dapr.ts';
+import { loadGrpc } from '../../lib/extensions/dapr/grpc.ts';
+import { serveDapr } from '../../lib/extensions/dapr/serve-dapr.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
-import { type Answer, Sidecar } from '../dapr/support/sidecar.ts';
+import { type Answer, Sidecar } from '../extensions/dapr/support/sidecar.ts';
 
 t.test('three nodes', async (t) => {
   const cluster = await TestCluster.start(t);

@@ -12,7 +12,7 @@ import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { root } from '../support/root.ts';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
 import { stacks } from '../../lib/data/stacks/index.ts';
-import { describeWorkflows } from '../../lib/data/workflows/health.ts';
+import { describeWorkflows } from '../../lib/extensions/workflows/health.ts';
 import { describeNamespaces } from '../../lib/data/namespaces/metrics.ts';
 import { readIdentities } from '../../lib/server/access/identities.ts';
 import { describeWork } from '../../lib/server/metrics/describe-work.ts';

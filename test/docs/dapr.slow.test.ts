@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from '../support/tap.ts';
 import { parse, parseAllDocuments } from 'yaml';
-import { deliverySettings } from '../../lib/dapr/delivery.ts';
+import { deliverySettings } from '../../lib/extensions/dapr/delivery.ts';
 import { composeFaults, misfits, type Resource, typed } from '../deploy/support/schemas.ts';
 import { readCommandPage } from './support/command-page.ts';
 import { fences, readDocument } from './support/fences.ts';

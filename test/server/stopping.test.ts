@@ -5,7 +5,7 @@ import { createServer, get, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from '../support/tap.ts';
-import { toCallError } from '../../lib/dapr/call-error.ts';
+import { toCallError } from '../../lib/extensions/dapr/call-error.ts';
 import { createDashboard, startServer } from '../../lib/server/index.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { until } from '../support/until.ts';

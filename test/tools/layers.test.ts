@@ -24,6 +24,8 @@ const allowed: [file: string, code: string][] = [
   ['lib/index.ts', "export * from './server/index.ts'; export type { A } from './core/types.ts';"],
   ['bin/cordwood.ts', "import { Command } from 'commander'; await import('../lib/server/index.ts');"],
   ['lib/node/node.ts', "import { a } from './driver/driver.ts';"],
+  ['lib/built-in/data-types.ts', "import { a } from '../extensions/bullmq/index.ts';"],
+  ['lib/extensions/workflows/index.ts', "import { a } from '../../data/maps/index.ts';"],
   ['test/anything.test.ts', "import { a } from '../lib/core/types.ts'; import '../bin/cordwood.ts';"],
 ];
 
@@ -57,7 +59,11 @@ const forbidden: [file: string, code: string][] = [
   ['lib/server/unheard/of.ts', "import { a } from '../limits.ts';"],
   ['lib/engine.ts', "export { a } from './data/stacks/index.ts';"],
   ['lib/engine.ts', "export * from './client/index.ts';"],
-  ['lib/data/queues/index.ts', "import { a } from '../bullmq/index.ts';"],
+  ['lib/data/queues/index.ts', "import { a } from '../maps/index.ts';"],
+  ['lib/data/queues/index.ts', "import { a } from '../../extensions/bullmq/index.ts';"],
+  ['lib/restore/undo/undo.ts', "import { a } from '../../extensions/workflows/copy.ts';"],
+  ['lib/extensions/adapters/keyv.ts', "import { a } from '../dapr/grpc.ts';"],
+  ['lib/extensions/workflows/index.ts', "import { a } from '../../data/stacks/index.ts';"],
   ['lib/unheard/of.ts', "import { a } from '../core/types.ts';"],
   ['protocol/codec.ts', "import { a } from '../lib/core/types.ts';"],
 ];

@@ -9,6 +9,8 @@
  * - Only the layers in `ANY_PACKAGE` may use other packages than `LIBRARY_PACKAGES`.
  * - Within lib/server, imports go down `SERVER_LAYERS`. So no protocol knows another, and what they share knows none.
  * - A data type imports from another one only if `TYPE_NEEDS` says so. The others can be deleted with their folders.
+ * - Extensions are optional. In lib, only the entry points and lib/built-in, which assembles the default machine and
+ *   client, import one.
  * - The driver has every component of a node. One that knew it could reach all others, so each gets what it uses instead:
  *   in lib, only the files in `KNOW_THE_DRIVER` import it.
  */
@@ -32,10 +34,12 @@ const LAYERS = [
   'lib/server',
   'lib/command-line',
   'lib/data',
+  'lib/extensions/bullmq',
+  'lib/extensions/workflows',
   'lib/built-in',
   'lib/restore',
-  'lib/dapr',
-  'lib/adapters',
+  'lib/extensions/dapr',
+  'lib/extensions/adapters',
   'lib/testing',
   'bin',
 ];
@@ -60,6 +64,7 @@ const SERVER_LAYERS = [
 const ENGINE = 'lib/engine.ts';
 const ENTRY_POINT =
   /^(lib\/(engine|((client|operations|primitives|server|testing)\/)?index)|protocol\/index)\.ts$/;
+const TYPE_LAYERS = ['lib/data', 'lib/extensions/bullmq', 'lib/extensions/workflows'];
 const TYPE_NEEDS = new Map([
   ['maps', ['locks', 'transactions']],
   ['counters', ['transactions']],
@@ -70,7 +75,13 @@ const TYPE_NEEDS = new Map([
 ]);
 
 const LIBRARY_PACKAGES = new Set(['@msgpack/msgpack', 'aws4fetch', 'piscina']);
-const ANY_PACKAGE = new Set(['bin', 'lib/server', 'lib/command-line', 'lib/dapr', 'lib/adapters']);
+const ANY_PACKAGE = new Set([
+  'bin',
+  'lib/server',
+  'lib/command-line',
+  'lib/extensions/dapr',
+  'lib/extensions/adapters',
+]);
 const PURE = ['lib/bytes/', 'lib/data/crdts/state/'];
 const PURE_MODULES = new Set(['node:buffer']);
 const KNOW_THE_DRIVER = ['lib/node/node.ts', 'lib/node/driver/turn.ts', 'lib/node/driver/peer-events.ts'];
@@ -81,8 +92,11 @@ function layerOf(file) {
   const parts = file.split('/');
   if (parts[0] === 'bin' || parts[0] === 'protocol') return parts[0];
   if (parts[0] !== 'lib') return undefined;
+  if (parts[1] === 'extensions') return `lib/extensions/${parts[2]}`;
   return parts.length === 2 ? 'lib' : `lib/${parts[1]}`;
 }
+
+const isExtension = (layer) => layer.startsWith('lib/extensions/');
 
 function packageOf(specifier) {
   const parts = specifier.split('/');
@@ -99,7 +113,7 @@ function checkPackage(file, specifier, typeOnly) {
   const name = packageOf(specifier);
   if (name === 'cordwood') return `import '${specifier}' by its relative path`;
   // Types load nothing.
-  if (['lib/data', 'lib/built-in'].includes(from) && typeOnly) return undefined;
+  if ([...TYPE_LAYERS, 'lib/built-in'].includes(from) && typeOnly) return undefined;
   if (ANY_PACKAGE.has(from) || LIBRARY_PACKAGES.has(name)) return undefined;
   return `package '${name}' is only for ${[...ANY_PACKAGE].join(', ')}, not for ${from}`;
 }
@@ -115,6 +129,9 @@ function checkLayer(file, imported, typeOnly) {
     return RANK.get(from) > RANK.get('lib/built-in') ? undefined : `${from} must not import an entry point`;
   if (from === to && from === 'lib/server') return checkServer(file, imported);
   if (from === to) return from === 'lib/data' ? checkDataTypes(file, imported) : undefined;
+  if (isExtension(to) && from !== 'lib/built-in' && from !== 'bin')
+    return `${from} must not import ${to}: in lib, only lib/built-in and the entry points import an extension`;
+  if (to === 'lib/data' && TYPE_LAYERS.includes(from)) return checkDataTypes(file, imported);
   if (from === 'lib/core') return 'lib/core imports nothing outside lib/core';
   if (RANK.get(to) > RANK.get(from)) return `${from} must not import ${to}: imports go down the layers only`;
   if (PURE.some((folder) => file.startsWith(folder)) && RANK.get(to) > RANK.get('lib/bytes'))

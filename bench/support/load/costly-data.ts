@@ -5,7 +5,7 @@ import { Locks } from '../../../lib/data/locks/operations.ts';
 import { Maps } from '../../../lib/data/maps/operations.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
-import { Workflows } from '../../../lib/data/workflows/operations.ts';
+import { Workflows } from '../../../lib/extensions/workflows/operations.ts';
 import { requestOf } from '../../../lib/operations/operation-request.ts';
 import { runOperation } from '../../../lib/operations/run-operation.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

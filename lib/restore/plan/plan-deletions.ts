@@ -1,7 +1,7 @@
 import { messageOf } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
 import { Maps } from '../../data/maps/operations.ts';
-import { idInList, listPrefix } from '../../data/workflows/layout.ts';
+import { idInList, listPrefix } from '../../built-in/stored-runs.ts';
 import { type CopySource, itemsOn, type JobId } from '../../operations/data-copy.ts';
 import { oneLine } from '../../util/text.ts';
 import type { Item } from '../copy/copy-sender.ts';

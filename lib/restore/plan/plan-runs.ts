@@ -1,8 +1,7 @@
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { MapOp, Maps } from '../../data/maps/operations.ts';
 import { readableEntries } from '../../data/maps/readable-entries.ts';
-import { idOf, isHead, workflowCopy } from '../../data/workflows/copy.ts';
-import { type Head, RunKeys } from '../../data/workflows/layout.ts';
+import { idOf, isHead, workflowCopy, type Head, RunKeys } from '../../built-in/stored-runs.ts';
 import { type CopySource, tryOn } from '../../operations/data-copy.ts';
 import { forAll } from '../copy/copy-items.ts';
 import type { Item } from '../copy/copy-sender.ts';

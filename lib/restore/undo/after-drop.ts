@@ -1,5 +1,5 @@
 import { laterDeletions, WRITING_OPS } from '../../data/maps/undo.ts';
-import { workflowCopy } from '../../data/workflows/copy.ts';
+import { workflowCopy } from '../../built-in/stored-runs.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import type { Selection } from '../plan/plan-facts.ts';
 import { namespaceDroppedBy, opIn, readChange, visitCommands } from '../replay/logged-commands.ts';

@@ -6,7 +6,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { startPostgres } from '../../../bench/peers/stores/postgres.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
-import { hasRedis, startRedis } from '../../data/bullmq/support/redis.ts';
+import { hasRedis, startRedis } from '../../extensions/bullmq/support/redis.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';
 import { pause, until } from '../../support/until.ts';

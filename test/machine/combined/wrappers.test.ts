@@ -2,7 +2,7 @@
 // Whatever stands between a node and its parts, each question reaches the part that can answer it.
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
+import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';

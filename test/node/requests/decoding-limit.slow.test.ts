@@ -1,7 +1,7 @@
 // @shares-process
 import { encode } from '@msgpack/msgpack';
 import t from '../../support/tap.ts';
-import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
+import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import {
   builtInMachine,

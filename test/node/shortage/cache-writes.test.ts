@@ -1,5 +1,5 @@
 import t from '../../support/tap.ts';
-import { KeyvCordwood } from '../../../lib/adapters/keyv.ts';
+import { KeyvCordwood } from '../../../lib/extensions/adapters/keyv.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 

@@ -7,7 +7,7 @@ import type { Client } from '../../../lib/index.ts';
 import { tryOn } from '../../../lib/operations/data-copy.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { storeName, upkeepName } from '../../../lib/data/workflows/layout.ts';
+import { storeName, upkeepName } from '../../../lib/extensions/workflows/layout.ts';
 import { until } from '../../support/until.ts';
 import { mistakes } from '../support/mistakes.ts';
 import { digestOf, newToken } from '../../../lib/server/access/identities.ts';

@@ -1,6 +1,6 @@
 // Loses one leaf on all nodes, under clients that retry for ever.
 import type { Client } from '../../../lib/built-in/client.ts';
-import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
+import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { codeOf, DamagedCluster, upTo } from './damaged-cluster.ts';
 import { isLeafOf, rot } from './rot.ts';

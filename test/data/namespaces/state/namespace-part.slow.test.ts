@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
-import { BULL_OP } from '../../../../lib/data/bullmq/state/calls.ts';
+import { BULL_OP } from '../../../../lib/extensions/bullmq/state/calls.ts';
 import { CounterOp } from '../../../../lib/data/counters/operations.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
 import { MapOp } from '../../../../lib/data/maps/operations.ts';

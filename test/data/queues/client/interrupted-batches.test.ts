@@ -6,7 +6,7 @@ import t, { type Test } from '../../../support/tap.ts';
 import { Client, type Job, type JobQueue, UnrecoverableError } from '../../../../lib/client/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
-import { heldFor } from '../../workflows/support/rig.ts';
+import { heldFor } from '../../../extensions/workflows/support/rig.ts';
 
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
 const QUIET = { onError: (): void => undefined };

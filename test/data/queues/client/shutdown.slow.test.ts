@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Job, Queue, Worker } from 'bullmq';
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
-import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
+import { createCordwoodBackend } from '../../../../lib/extensions/bullmq/public.ts';
 import { JobStore } from '../../../../lib/data/queues/state/job-store.ts';
 import { simulated } from '../support/simulated.ts';
 

@@ -1,0 +1,130 @@
+import { createHash } from 'node:crypto';
+import { badArgument } from '../../../../protocol/errors.ts';
+import {
+  checkOptions,
+  filledText,
+  flag,
+  object,
+  type Rules,
+  shown,
+  wholeNumber,
+} from '../../../util/check-options.ts';
+import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
+import { refuseGeneratorFunction } from '../../../client/generator-functions.ts';
+import { MAX_DELAY_MS, MAX_PRIORITY } from '../../../data/queues/limits.ts';
+import { checkName, checkWorkflowName, DEFAULT_KEEP_MS } from '../limits.ts';
+import type { RunStartOptions, WorkflowOptions } from '../types.ts';
+
+const RULES: Rules<WorkflowOptions> = {
+  schema: { form: 'a Standard Schema', fits: () => true },
+  events: object,
+  keepMs: wholeNumber(0, MAX_DELAY_MS),
+  version: wholeNumber(0),
+  strict: {
+    form: "omitted or 'declared'",
+    fits: (value) => value === 'declared',
+    describe: (value) =>
+      `${shown(value)}. Every workflow holds a run whose code has a bug or an undeclared change: remove the option, ` +
+      'throw an UnrecoverableError to fail a run, and call check() before you deploy',
+  },
+  undoOnCancel: flag,
+};
+
+export const START_RULES: Rules<RunStartOptions> = {
+  id: filledText,
+  group: filledText,
+  priority: wholeNumber(-MAX_PRIORITY, MAX_PRIORITY),
+};
+
+export function checkStart({ id, group }: RunStartOptions): void {
+  if (id !== undefined) checkName('the run ID', id);
+  if (id === '.' || id === '..')
+    throw badArgument(
+      new TypeError('the run ID must not be "." or "..", because these cannot be used in a URL path'),
+    );
+  if (group !== undefined) checkName('the name of a group', group);
+}
+
+/** What a program has said about a workflow. */
+export class Definition {
+  readonly name: string;
+  readonly code: ((run: object, input: unknown) => unknown) | undefined;
+  readonly schema: StandardSchema | undefined;
+  readonly keepMs: number;
+  readonly version: number;
+  readonly undoesOnCancel: boolean;
+  /** Names the workflow in the errors of its schemas. */
+  readonly label: string;
+  readonly #events: ReadonlyMap<string, StandardSchema> | undefined;
+  #hash: string | undefined;
+
+  /** `rest`: the further arguments of `client.workflow`. */
+  constructor(name: string, rest: readonly unknown[] = []) {
+    checkWorkflowName(name);
+    const [options = {}, code, ...others] = typeof rest[0] === 'function' ? [{}, ...rest] : rest;
+    if ((code !== undefined && typeof code !== 'function') || others.length > 0)
+      throw badArgument(new TypeError('workflow takes a name, an optional options object, and a function'));
+    refuseGeneratorFunction('the workflow function', code);
+    checkOptions(options as WorkflowOptions, RULES);
+    const {
+      schema,
+      events,
+      keepMs = DEFAULT_KEEP_MS,
+      version = 0,
+      undoOnCancel = false,
+    } = options as WorkflowOptions;
+    this.name = name;
+    this.code = code as Definition['code'];
+    this.schema = schema === undefined ? undefined : asSchema(schema, 'schema');
+    this.keepMs = keepMs;
+    this.version = version;
+    this.undoesOnCancel = undoOnCancel;
+    this.label = `the workflow ${JSON.stringify(name)}`;
+    this.#events =
+      events &&
+      new Map(Object.entries(events).map(([event, one]) => [event, asSchema(one, `events.${event}`)]));
+  }
+
+  /** Returns that of a handle, or one without schemas for a name. */
+  static of(workflow: unknown): Definition {
+    if (typeof workflow === 'string') return new Definition(workflow);
+    const { definition } = Object(workflow) as { definition?: unknown };
+    if (definition instanceof Definition) return definition;
+    throw badArgument(
+      new TypeError('specify a workflow by its name, or by the handle that client.workflow returned'),
+    );
+  }
+
+  /** The version of the runs that this handle starts. Without the code or the option, it does not know one. */
+  get startVersion(): number | undefined {
+    return this.code === undefined && this.version === 0 ? undefined : this.version;
+  }
+
+  /** Tells this code from that of other deployments. The hash is stored, so other words would look like a deployment. */
+  get hash(): string {
+    return (this.#hash ??= createHash('sha256')
+      .update(`${this.version} ${String(this.code)}`)
+      .update(` strict${this.undoesOnCancel ? ' undo' : ''} declared`)
+      .digest('base64url'));
+  }
+
+  /** Identifies the code that made a failed attempt, so that the same code does not repeat it. */
+  get identity(): string {
+    return `version ${this.version}`;
+  }
+
+  /** Checks the name of an event, and returns the schema of its value. */
+  eventSchema(event: unknown): StandardSchema | undefined {
+    checkName('the name of an event', event);
+    if (this.#events === undefined || this.#events.has(event)) return this.#events?.get(event);
+    const known = [...this.#events.keys()].join(', ');
+    throw badArgument(
+      new TypeError(`${this.label} has no event ${JSON.stringify(event)}: its events are ${known}`),
+    );
+  }
+
+  /** For an event that was received by code which may have declared others. */
+  schemaOfReceived(event: string): StandardSchema | undefined {
+    return this.#events?.get(event);
+  }
+}

@@ -1,0 +1,149 @@
+import { describeFailure } from '../../../../util/describe-failure.ts';
+import { isUnrecoverable } from '../../../../data/queues/client/failure.ts';
+import { failureOf, StepError } from '../../errors.ts';
+import { type Held, parsePlace } from '../../layout.ts';
+import { describePlace } from './course.ts';
+
+/** Why a run must not go on with the code that a worker has. */
+export interface Hold {
+  readonly kind: 'held';
+  readonly reason: string;
+  /** If the code differs from the journal: `reason` without its advice, which assumes that the code is the newer of the two. */
+  readonly difference?: string | undefined;
+  /** Set if the run is held for its higher version: the version of the code. */
+  readonly olderVersion?: number | undefined;
+  readonly step?: string | undefined;
+  readonly error?: unknown;
+  /** The places that `resume` waives. */
+  readonly missed?: readonly string[] | undefined;
+  readonly retryFrom?: number | undefined;
+  /** Set if a replay does not show the cause, but only another attempt: what that attempt waits for. */
+  readonly awaits?: Held['awaits'];
+  /** See `Held`. */
+  readonly beforeError?: string | undefined;
+}
+
+const MAX_SHOWN = 20;
+const HOW_TO_DECLARE =
+  'Raise version and keep the old path for old runs, or use added: true if old runs should follow the new code too';
+const BUGS = [TypeError, ReferenceError, RangeError, SyntaxError];
+const BUG_CODES: readonly unknown[] = [
+  'ERR_ASSERTION',
+  'ERR_INVALID_URL',
+  'ERR_MODULE_NOT_FOUND',
+  'MODULE_NOT_FOUND',
+];
+
+/** Whether the code declares with this error that its run has failed. */
+export function isIntended(error: unknown): boolean {
+  return error instanceof StepError || isUnrecoverable(error);
+}
+
+/** Whether the function of a step has thrown what JavaScript throws at a bug. The `TypeError` of `fetch` has a cause. */
+export function isBug(error: unknown): boolean {
+  if (error instanceof AggregateError) return (error.errors as unknown[]).some(isPlainBug);
+  return isPlainBug(error);
+}
+
+function isPlainBug(error: unknown): boolean {
+  const { code, cause } = Object(error) as { code?: unknown; cause?: { code?: unknown } | null };
+  if (!BUGS.some((type) => error instanceof type)) return !isUnrecoverable(error) && BUG_CODES.includes(code);
+  return cause === undefined || BUG_CODES.includes(cause?.code);
+}
+
+function differing(difference: string, advice: string): Pick<Hold, 'kind' | 'reason' | 'difference'> {
+  return { kind: 'held', reason: `${difference}. ${advice}`, difference };
+}
+
+/** `action`: what the code does instead of coming to the first of the `missed` places. */
+export function divergence(action: string, missed: readonly string[]): Hold {
+  const hold = differing(
+    `the journal has ${describePlace(missed[0]!)}, but the code skips it and ${action}`,
+    'Roll the code back, or declare the change: raise version and keep the old path for old runs, use formerly for a renamed ' +
+      'step, or use added: true for a new step that old runs should execute too. Read clocks and random numbers only inside steps',
+  );
+  return { ...hold, step: parsePlace(missed[0]!).name, missed };
+}
+
+/** `next`: a place that the run had come to, and the code has not. `last`: the place of the last result that the code has got. */
+export function thrownBy(error: unknown, next: string | undefined, last: string | undefined): Hold {
+  const place = next ?? last;
+  const where =
+    place === undefined
+      ? 'at its start'
+      : `${next === undefined ? 'after' : 'before it reached'} ${describePlace(place)}`;
+  const advice = next === undefined ? '. To fail a run on purpose, throw an UnrecoverableError' : '';
+  const reason = `the code has thrown ${where}: ${describeError(error)}${advice}`;
+  return { kind: 'held', reason, step: place && parsePlace(place).name, error };
+}
+
+export function describePlaces(places: readonly string[]): string {
+  const more = places.length > MAX_SHOWN ? ` and ${places.length - MAX_SHOWN} more` : '';
+  return places.slice(0, MAX_SHOWN).map(describePlace).join(', ') + more;
+}
+
+export function describeUndeclared(places: readonly string[]): string {
+  return undeclared(places).reason;
+}
+
+function undeclared(places: readonly string[]): Hold {
+  return differing(
+    `the code adds ${describePlaces(places)} at a point that the run has already passed`,
+    HOW_TO_DECLARE,
+  );
+}
+
+export function undeclaredAdditions(places: readonly string[]): Hold {
+  const hold = undeclared(places);
+  const reason = `${hold.reason}. If nothing was added, look for a missing await`;
+  return { ...hold, reason, step: parsePlace(places[0]!).name };
+}
+
+/** It has no `missed` places, so `resume` does not release it. */
+export function hidesUndoing(step: string): Hold {
+  const hold = differing(
+    `the run is cancelled, so its code stops at the new step ${JSON.stringify(step)}, and would miss any onCancel after that step`,
+    'Roll the code back, or raise version and keep the old path for old runs. To end the run without undoing anything, cancel it with force',
+  );
+  return { ...hold, step };
+}
+
+export function changedWait(place: string): Hold {
+  const hold = differing(
+    `the code changes the events of ${describePlace(place)}, or adds or removes its timeout, while the run is waiting there`,
+    HOW_TO_DECLARE,
+  );
+  return { ...hold, step: parsePlace(place).name };
+}
+
+export function reordered(place: string, follower: string): Hold {
+  const hold = differing(
+    `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them in the opposite order`,
+    'Roll the code back, or raise version and keep the old order for old runs',
+  );
+  return { ...hold, step: parsePlace(place).name, missed: [place] };
+}
+
+export function unawaited(place: string): Hold {
+  const reason = `the code has ended without awaiting ${describePlace(place)}: await it, and use run.map instead of forEach`;
+  return { kind: 'held', reason, step: parsePlace(place).name };
+}
+
+/** `what` continues a sentence whose subject is the step. */
+export function faultyStep(
+  place: string,
+  what: string,
+  error: unknown,
+  awaits: NonNullable<Hold['awaits']>,
+  hasRunsLeft = true,
+): Hold {
+  const next = hasRunsLeft
+    ? 'The step is retried by'
+    : 'The step has used up its maxRuns, so it will fail when the run is picked up by';
+  const reason = `${describePlace(place)} ${what}: ${describeError(error)}. ${next} ${awaits}, or after resume`;
+  return { kind: 'held', reason, step: parsePlace(place).name, error, awaits };
+}
+
+function describeError(error: unknown): string {
+  return `${failureOf(error).name}: ${describeFailure(error)}`;
+}
