@@ -45,6 +45,7 @@ export type {
   MachineUpgrades,
   MachineWaiting,
   QueryFunctions,
+  QueryMetadata,
   ReadonlyCollection,
   ReadonlyCollections,
   Siblings,

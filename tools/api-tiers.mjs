@@ -22,7 +22,7 @@ export const RECOMMENDED = `
   Counter AddOptions CounterInfo ExpiringCount Stack StackInfo StackBound StackPushOptions StackRangeOptions StackWorkOptions StackHandlerContext Merged MergedCounter MergedMap MergedSet MergedInfo
   Cache CacheOptions RateLimiter RateLimit Allowance Topic TopicOptions SubscribeOptions Subscription
   builtInMachine BuiltInMachineOptions defineMachine CollectionMachineDefinition collection Collection EntryRange
-  ReadonlyCollection CommandError CommandMeta MachineClient
+  ReadonlyCollection CommandError CommandMeta QueryMetadata MachineClient
   startServer Server ServerOptions ServerTlsOptions
   createCordwoodBackend CordwoodConnection BackendOptions copyFromRedis CopyOptions CopyReport
   startTestNode TestClock TestNode TestNodeOptions simulate SimulateOptions simulateUpgrade SimulateUpgradeOptions

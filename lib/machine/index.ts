@@ -27,6 +27,7 @@ export type {
   CommandFunctions,
   CommandMeta,
   QueryFunctions,
+  QueryMetadata,
   ReadonlyCollections,
   TypedCalls,
   TypedMachine,

@@ -110,6 +110,8 @@ export interface MachineVersion {
   readonly version: number;
   /** The names of its commands, if they have names. */
   readonly commands?: readonly string[] | undefined;
+  /** The names of its queries, if they have names. */
+  readonly queries?: readonly string[] | undefined;
   /** Whether it has `tick`. */
   readonly hasTimers?: boolean | undefined;
   /** Whether it writes snapshots that the version in force can read, while that is an earlier one. */

@@ -24,6 +24,7 @@ import {
 import { type CollectionAccess, KeyedCollection } from './collection.ts';
 import { CommandError } from '../faults/command-error.ts';
 import { DefinedMachine, synchronous } from './defined-machine.ts';
+import { QueryFacts } from './command-facts.ts';
 import { KeyTemplates } from './key-templates.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import type {
@@ -55,7 +56,7 @@ export interface CollectionMachineDefinition<
    */
   readonly name: string;
   /**
-   * The machine's version. Increase it when you add a command or a collection, or change what a command does. Once
+   * The machine's version. Increase it when you add a command, a query or a collection, or change what one does. Once
    * all nodes run the new version, it is activated at the same log position on every node
    * (docs/embedding.md, "Changing a machine"). Default: 1.
    */
@@ -70,10 +71,10 @@ export interface CollectionMachineDefinition<
    * gets `BAD_COMMAND` with the error message.
    */
   readonly commands: Commands;
-  /** The queries that clients can send. They must not change anything. */
+  /** The queries that clients can send. They must not change anything. Those of a new version are refused until it is active. */
   readonly queries?: Queries | undefined;
   /**
-   * Enables long polling, by query name. Each function receives the collections and the query's input, and returns
+   * Enables long polling, by query name. Each function receives the collections, the query's input and the active `version`, and returns
    * how many milliseconds the query should wait for new data, or 0 to answer immediately. The function is called
    * again after each change, unless the query has an entry in `waitKeys`. Only queries at read level `local` wait. When the wait expires, the query is answered
    * from the current state.
@@ -185,6 +186,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
         prefix: '',
         version,
         commands: Object.keys(commands),
+        queries: Object.keys(queries),
         hasTimers: tick !== undefined,
         savesEarlier: true,
       },
@@ -201,9 +203,12 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     if (Object.keys(waits).length > 0)
       this.waitMs = (bytes, start, end) => {
         const [name, input] = this.#callIn(bytes, start, end) as [string, unknown];
-        if (!Object.hasOwn(waits, name)) return 0;
+        const { version, hasQuery } = this.inForce;
+        if (!Object.hasOwn(waits, name) || !hasQuery(name)) return 0;
         try {
-          const waitMs = this.#with('read', () => synchronous('a wait', waits[name]!(this.#state, input)));
+          const waitMs = this.#with('read', () =>
+            synchronous('a wait', waits[name]!(this.#state, input, { version })),
+          );
           // Both are meant to wait but do not, so the client would poll without a pause and without a sign.
           if (Number.isNaN(waitMs) || (waitMs as unknown) === true)
             throw new TypeError(`a wait must return milliseconds, not ${waitMs}`);
@@ -324,9 +329,11 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       const [name, input] = this.#callIn(bytes, start, end);
       assertCall(this.#queries, 'query', name);
       query = name;
+      const { version, hasQuery } = this.inForce;
+      if (!hasQuery(name)) throw this.#tooEarly(name);
       const run = this.#queries[name]!;
       if (this.#templates.isLearning) this.#access.onKey = this.#templates.watch(name, input);
-      const answer = synchronous('a query', run(this.#state, input, meta));
+      const answer = synchronous('a query', run(this.#state, input, new QueryFacts(meta, version)));
       if (!writePlain(out, answer)) out.bytes(encodeAnswer(answer));
       return Status.ok;
     } catch (error) {
@@ -512,10 +519,13 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** @throws CommandError if the command must not run yet */
   protected assertActive(command: string): void {
     const { version, hasCommand } = this.inForce;
-    if (version < this.version && !hasCommand(command))
-      throw new CommandError(
-        `"${command}" is new in version ${this.version} of "${this.name}", which begins once all nodes run it. Send it again then.`,
-      );
+    if (version < this.version && !hasCommand(command)) throw this.#tooEarly(command);
+  }
+
+  #tooEarly(call: string): CommandError {
+    return new CommandError(
+      `"${call}" is new in version ${this.version} of "${this.name}", which begins once all nodes run it. Send it again then.`,
+    );
   }
 }
 

@@ -1,4 +1,5 @@
-import type { ApplyMeta } from '../state-machine.ts';
+import type { ApplyMeta, ChangeMeta } from '../state-machine.ts';
+import type { QueryMetadata } from './machine-types.ts';
 
 /**
  * The `meta` that a command gets. Its `version` is inherited and not enumerable, so a command that stores or returns
@@ -31,4 +32,27 @@ export function factsWith(version: number): typeof CommandFacts {
   Object.defineProperty(Facts.prototype, 'version', { value: version });
   classes.set(version, Facts);
   return Facts;
+}
+
+/** The `meta` that a query gets. Most queries do not ask for the time, so the clock is read only on demand. */
+export class QueryFacts implements QueryMetadata {
+  readonly index: number;
+  readonly revision: number;
+  readonly #asked: ChangeMeta;
+  readonly #version: number;
+
+  constructor(asked: ChangeMeta, version: number) {
+    this.index = asked.index;
+    this.revision = asked.revision;
+    this.#asked = asked;
+    this.#version = version;
+  }
+
+  get timeMs(): number {
+    return this.#asked.timeMs;
+  }
+
+  get version(): number {
+    return this.#version;
+  }
 }

@@ -38,19 +38,22 @@ export interface CommandMeta extends ApplyMeta {
   readonly version: number;
 }
 
+/** The metadata passed to a query of a defined machine. Its `timeMs` is this node's estimate of the cluster time. */
+export interface QueryMetadata extends ChangeMeta {
+  /** The version of the machine that is active in the queried state. See `CommandMeta.version`. */
+  readonly version: number;
+}
+
 /** Command functions by name. Each receives the collections, the client's input, and the command's metadata. */
 export type CommandFunctions<State> = Readonly<
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- each command declares what it takes
   Record<string, (state: State, input: any, meta: CommandMeta) => unknown>
 >;
 
-/**
- * Query functions by name. Each receives the collections, the client's input, and metadata about the queried state,
- * in which `timeMs` is this node's estimate of the current cluster time.
- */
+/** Query functions by name. Each receives the collections, the client's input, and metadata about the queried state. */
 export type QueryFunctions<State> = Readonly<
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- each query declares what it takes
-  Record<string, (state: State, input: any, meta: ChangeMeta) => unknown>
+  Record<string, (state: State, input: any, meta: QueryMetadata) => unknown>
 >;
 
 /**
@@ -58,7 +61,11 @@ export type QueryFunctions<State> = Readonly<
  * `CollectionMachineDefinition.waits`.
  */
 export type WaitFunctions<State, Queries extends QueryFunctions<State>> = {
-  readonly [Name in keyof Queries]?: (state: State, input: Parameters<Queries[Name]>[1]) => number;
+  readonly [Name in keyof Queries]?: (
+    state: State,
+    input: Parameters<Queries[Name]>[1],
+    meta: Pick<QueryMetadata, 'version'>,
+  ) => number;
 };
 
 /** Functions that name the entries for which a query waits, by query name. See `CollectionMachineDefinition.waitKeys`. */

@@ -5,11 +5,20 @@ import { badArgument, CordwoodError, messageOf } from '../../../protocol/errors.
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
-import type { ApplyMeta, MachineVersion, SnapshotView, StateMachine, TickMeta } from '../state-machine.ts';
+import {
+  type ApplyMeta,
+  type ChangeMeta,
+  type MachineVersion,
+  NO_CHANGE,
+  type SnapshotView,
+  type StateMachine,
+  type TickMeta,
+} from '../state-machine.ts';
 import { CommandError } from '../faults/command-error.ts';
 import { DefinedMachine, synchronous } from './defined-machine.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';
-import type { CommandMeta } from './machine-types.ts';
+import { QueryFacts } from './command-facts.ts';
+import type { CommandMeta, QueryMetadata } from './machine-types.ts';
 import { readInput } from './read-input.ts';
 import { assertValuesOnly, decodeState, encodeSaved, encodeState, StateMemory } from './saved-state.ts';
 import { offerChunks } from '../shared/snapshot-chunks.ts';
@@ -48,7 +57,7 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
    * Answers a query, and must not change anything. It may throw a `CommandError`; any error it throws is sent only to
    * the client that asked.
    */
-  readonly query: (state: State, query: Query) => Answer;
+  readonly query: (state: State, query: Query, meta: QueryMetadata) => Answer;
   /**
    * Returns whether a command only removes or modifies data, without adding any. The cluster accepts such commands
    * even when disks or memory are nearly full, so that clients can free space. A thrown error is treated as false.
@@ -125,9 +134,16 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
     return this.#answer(out, run, encodeResult);
   }
 
-  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+  query(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    out: ByteWriter,
+    meta: ChangeMeta = NO_CHANGE,
+  ): number {
+    const facts = new QueryFacts(meta, this.inForce.version);
     const run = (): unknown =>
-      synchronous('a machine', this.#definition.query(this.#state, readInput(bytes, start, end)));
+      synchronous('a machine', this.#definition.query(this.#state, readInput(bytes, start, end), facts));
     return this.#answer(out, run, encodeAnswer);
   }
 
