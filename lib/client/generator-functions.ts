@@ -11,3 +11,17 @@ export function refuseGeneratorFunction(name: string, callback: unknown): void {
       new TypeError(`${name} is a generator function, so its body would never run: use an async function`),
     );
 }
+
+/** The message of a handler's failure if its result `isIterator`. */
+export const RETURNED_ITERATOR =
+  'the handler returned a generator or another iterator, which nothing will run: use an async function that awaits its work';
+
+/** A generator, or an iterator such as `jobs.values().map(send)`, works only when it is read, so its return is no success. */
+export function isIterator(returned: unknown): boolean {
+  return (
+    typeof returned === 'object' &&
+    returned !== null &&
+    (Symbol.iterator in returned || Symbol.asyncIterator in returned) &&
+    typeof (returned as { next?: unknown }).next === 'function'
+  );
+}

@@ -45,7 +45,13 @@ t.test('a worker waits for a stack that does not exist, and fills exactly its sl
 });
 
 t.test('a value whose handler has not succeeded moves to the failed ones', async (t) => {
-  const { cluster, client, signal, stop } = await start(['generator', 'rejects', 'fine', 'throws']);
+  const { cluster, client, signal, stop } = await start([
+    'iterator',
+    'generator',
+    'rejects',
+    'fine',
+    'throws',
+  ]);
   // JavaScript cannot decode a map with a list as its key.
   const encoded = Uint8Array.of(0x81, 0x90, 1);
   await cluster.settle(client.stack('s').pushEncoded(encoded));
@@ -54,18 +60,25 @@ t.test('a value whose handler has not succeeded moves to the failed ones', async
     (value) => {
       if (value === 'throws') throw new RangeError();
       if (value === 'rejects') return Promise.reject(new SyntaxError());
-      return value === 'generator' ? (function* () {})() : undefined;
+      if (value === 'iterator') return [value].values();
+      return value === 'generator' ? (function* () {})() : new Set([value]);
     },
     { signal, onError: (error, value) => errors.push([(error as Error).name, value]) },
   );
-  await cluster.until('four errors', () => errors.length === 4, 5000);
+  await cluster.until('five errors', () => errors.length === 5, 5000);
   t.strictSame(errors, [
     ['CordwoodError', undefined],
     ['RangeError', 'throws'],
     ['SyntaxError', 'rejects'],
     ['TypeError', 'generator'],
+    ['TypeError', 'iterator'],
   ]);
-  t.strictSame(await cluster.settle(client.stack('s/failed').popMany(3)), ['generator', 'rejects', 'throws']);
+  t.strictSame(await cluster.settle(client.stack('s/failed').popMany(4)), [
+    'iterator',
+    'generator',
+    'rejects',
+    'throws',
+  ]);
   t.strictSame([...(await cluster.settle(client.stack('s/failed').popEncoded()))!], [...encoded]);
   t.strictSame(await stop(worker), { s: [], 's/failed': [] });
 });

@@ -9,22 +9,17 @@ import { MAX_PEEKED_VALUES, MAX_RESULT_BYTES, StackOp } from '../operations.ts';
 import { itemBytesOf, type SlabStack } from './slab-stack.ts';
 import { checkBound, keptBy, pushedBy } from './stack-bounds.ts';
 import { type DraftValue, StackDraft } from './stack-draft.ts';
+import type { StackLimits } from './stack-limits.ts';
 import { stackBytes, type StackTable } from './stack-table.ts';
 
 /** What one `popMany` is sure to remove: its limit includes the header of its answer. */
 const MAX_POPPED_BYTES = MAX_RESULT_BYTES - 8;
 
-/** The `StackLimits` of the machine. */
-interface Limits {
-  readonly maxBytes: number;
-  readonly maxStacks: number;
-}
-
 /** The stacks' share of one transaction. */
 export class StackDryRun implements DryRun {
   readonly #table: StackTable;
   readonly #reader: CommandReader;
-  readonly #limits: Limits;
+  readonly #limits: StackLimits;
   /** Whether `StackLevel.trim` is in force. Before that, a log must replay with the verdicts of the lower levels. */
   readonly #hasTrim: boolean;
   readonly #drafts = new Map<SlabStack | string, StackDraft>();
@@ -33,7 +28,7 @@ export class StackDryRun implements DryRun {
   #pops = 0;
   #poppedBytes = 0;
 
-  constructor(table: StackTable, reader: CommandReader, limits: Limits, hasTrim: boolean) {
+  constructor(table: StackTable, reader: CommandReader, limits: StackLimits, hasTrim: boolean) {
     this.#hasTrim = hasTrim;
     this.#table = table;
     this.#reader = reader;
@@ -179,10 +174,10 @@ export function writePeek(
   return Status.ok;
 }
 
-export function overStacks(out: ByteWriter, { maxStacks }: Limits): number {
+export function overStacks(out: ByteWriter, { maxStacks }: StackLimits): number {
   return refuseAtLimit(out, 'stacks', maxStacks, 'stacks');
 }
 
-export function overBytes(out: ByteWriter, { maxBytes }: Limits): number {
+export function overBytes(out: ByteWriter, { maxBytes }: StackLimits): number {
   return refuseAtLimit(out, 'stacks', maxBytes, 'bytes');
 }

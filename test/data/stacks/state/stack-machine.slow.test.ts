@@ -2,7 +2,8 @@
 import { encode } from '@msgpack/msgpack';
 import assert from 'node:assert/strict';
 import t from '../../../support/tap.ts';
-import { defaultStackLimits, StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
+import { defaultStackLimits } from '../../../../lib/data/stacks/state/stack-limits.ts';
+import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import type { SnapshotView } from '../../../../lib/machine/state-machine.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';

@@ -1,21 +1,53 @@
+import { pause } from '../../../../util/runtime.ts';
 import { parseTakenName, type TakenName } from '../../worker-names.ts';
 import type { WorkerRequests } from './worker-requests.ts';
+import type { WorkerState } from './worker-state.ts';
 
+const RECOVERIES_PER_LEASE = 4;
+/** A worker with a long lease also recovers the values of workers with short ones. */
+const MAX_RECOVERY_PAUSE_MS = 10_000;
 /** The answer to each move contains its value, which may be large. */
 const MOVES_AT_ONCE = 16;
 
 /** What a worker knew about its own stacks before it listed them. */
-export interface OwnStacks {
+interface OwnStacks {
   readonly workerId: string;
   readonly lastSerial: number;
   readonly inProgress: ReadonlySet<string>;
+}
+
+/** Resolves when the worker has stopped. Only `hurry` ends the first recovery early. Never rejects. */
+export async function recoverRegularly<Value>(state: WorkerState<Value>, hurry: AbortSignal): Promise<void> {
+  const { names, leaseMs } = state.settings;
+  const stopped = state.stopped;
+  const recover = (signal: AbortSignal): Promise<void> => {
+    // The value of a handler that was told to stop returns anyway. Any other handler may yet succeed, also after its lease.
+    const kept = [...state.open].filter((taken) => taken.stage !== 'running' || !taken.wasToldToStop);
+    const inProgress = new Set(kept.map(({ name }) => name));
+    const own = { workerId: state.lease.id, lastSerial: state.lease.lastSerial, inProgress };
+    return recoverValues(state.requests, names.stack, own, signal);
+  };
+  const pauseMs = Math.min(leaseMs / RECOVERIES_PER_LEASE, MAX_RECOVERY_PAUSE_MS);
+  try {
+    // A stop lets the first one finish, or workers that stop at their first value would never recover any.
+    await state.retries.untilStopped(() => recover(hurry));
+    for (;;) {
+      await pause(state.runtime, pauseMs, stopped);
+      if (state.isStopped) return;
+      await recover(stopped).catch((error: unknown) => {
+        if (!state.retries.mayPass(error)) throw error;
+      });
+    }
+  } catch (error) {
+    state.failUnlessStopped(error);
+  }
 }
 
 /**
  * Moves the values that nobody works on back to `stack`: those of workers whose lock is free, and the caller's own that are not in
  * progress, which a late take or a restore has left. A wrong guess repeats a value, and cannot lose it.
  */
-export async function recoverValues(
+async function recoverValues(
   requests: WorkerRequests,
   stack: string,
   own: OwnStacks,

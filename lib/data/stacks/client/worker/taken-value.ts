@@ -93,3 +93,7 @@ export class HandlerContext implements StackHandlerContext {
     });
   }
 }
+
+export function isLeaving({ stage }: Pick<TakenValue<unknown>, 'stage'>): boolean {
+  return stage === 'leaving';
+}
