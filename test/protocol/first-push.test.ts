@@ -5,8 +5,10 @@ import { Client } from '../../lib/index.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import t from '../support/tap.ts';
 
-t.test('a node answers the push that opens PROTOCOL.md with exactly the bytes shown', async (t) => {
-  const section = readFileSync('protocol/PROTOCOL.md', 'utf8').split('\n## ')[1]!;
+t.test('a node answers the push in PROTOCOL.md with exactly the bytes shown', async (t) => {
+  const section = readFileSync('protocol/PROTOCOL.md', 'utf8')
+    .split('\n## ')
+    .find((text) => text.startsWith('One push'))!;
   const [request, response] = [...section.matchAll(/```text\n([^`]+)```/g)].map(([, block]) =>
     Buffer.from(block!.replaceAll(/ {2}.*|\s/g, ''), 'hex'),
   );
