@@ -1,6 +1,6 @@
 import { isIPv6 } from 'node:net';
 import type { Command } from 'commander';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client/client.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
 import { untilStopped } from '../../lib/command-line/with-client.ts';
 import {

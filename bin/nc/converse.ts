@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { Client } from '../../lib/client/index.ts';
+import type { Client } from '../../lib/client/client.ts';
 import { GRACE_MS } from '../../lib/command-line/with-client.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { inUtf8 } from '../../lib/command-line/input.ts';

@@ -7,7 +7,7 @@ import { counted, nearName, oneLine } from '../../lib/util/text.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
-import type { Client } from '../../lib/client/index.ts';
+import type { Client } from '../../lib/client/client.ts';
 import { machineError } from '../../lib/machine/shared/answer-value.ts';
 import { isBinary, jsonOf } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';

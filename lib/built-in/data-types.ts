@@ -8,21 +8,19 @@ import { queues } from '../data/queues/index.ts';
 import { stacks } from '../data/stacks/index.ts';
 import { transactions } from '../data/transactions/index.ts';
 import { workflows } from '../extensions/workflows/index.ts';
-import type { DataType } from '../operations/data-type.ts';
+import { completed, type DataType } from '../operations/data-type.ts';
+import { CALLER_SIDES } from './tables.ts';
 
-/**
- * The data types of this package. Add new ones at the end, and never reorder them: this is the order of the help, but
- * also that of the sections in a snapshot and of the parts' timers, in which all replicas must agree.
- */
-export const BUILT_IN: readonly DataType[] = [
-  stacks,
-  maps,
-  locks,
-  counters,
-  queues,
+/** The whole descriptors of `CALLER_SIDES`, in the order of that list. Only nodes and servers need them. */
+export const BUILT_IN: readonly DataType[] = completed(CALLER_SIDES, [
   bullmq,
+  counters,
   crdts,
-  transactions,
+  locks,
+  maps,
   namespaces,
+  queues,
+  stacks,
+  transactions,
   workflows,
-];
+]);

@@ -1,7 +1,8 @@
 import type { CombineOptions } from '../machine/combined/combine.ts';
 import { SERVER_MACHINE } from '../machine/holdings.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
-import { type DataType, machineOf } from '../operations/data-type.ts';
+import type { DataType } from '../operations/data-type.ts';
+import { machineOf } from '../operations/machine-of.ts';
 import { checkOptions } from '../util/check-options.ts';
 import { BUILT_IN } from './data-types.ts';
 

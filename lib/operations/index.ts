@@ -46,7 +46,8 @@ export {
   write,
 } from '../../protocol/operations/operation.ts';
 export type { Decode } from '../client/calls/call.ts';
-export { type DataType, defineDataType, type PartOf, partsOf, type Run } from './data-type.ts';
+export { type DataType, defineDataType, type PartOf, type Run } from './data-type.ts';
+export { partsOf } from './machine-of.ts';
 export type { NamedCommand, RunOptions } from './run-options.ts';
 export { tablePart, type TablePartDefinition } from './table-part.ts';
 

@@ -1,11 +1,9 @@
-import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
-import { Counters } from './operations.ts';
+import { callerSide } from './caller-side.ts';
 import { CounterPart } from './state/counter-part.ts';
 
 export const counters: DataType<CounterPart> = defineDataType({
-  name: 'counters',
-  table: tableOf(Counters),
+  ...callerSide,
   part: () => new CounterPart(),
   roles: { 'rate-limiter': { needs: () => true, names: ['limit:{}/*', 'limit:{}@*'] } },
   examples: (url) => [`curl -X POST ${url}/v1/counters/visits    add 1 to a counter`],

@@ -1,15 +1,11 @@
-import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
 import { locks } from '../locks/index.ts';
-import { Maps } from './operations.ts';
-import { transact } from './runs.ts';
+import { callerSide } from './caller-side.ts';
 import { MapPart } from './state/map-part.ts';
 
 export const maps: DataType<MapPart> = defineDataType({
-  name: 'maps',
-  table: tableOf(Maps),
+  ...callerSide,
   part: (partOf) => new MapPart({ locks: partOf(locks) }),
-  runs: { transact },
   // For the helpers in `lib/data/web` and for workflows, which keep their data in maps.
   roles: {
     cache: { needs: () => true, names: ['cache:{}', 'cache:{}/loading'] },

@@ -1,14 +1,13 @@
-import { tableOf } from '../../../protocol/operations/operation.ts';
 import { SERVER_MACHINE } from '../../machine/holdings.ts';
-import { type DataType, defineDataType, machineOf } from '../../operations/data-type.ts';
+import { type DataType, defineDataType } from '../../operations/data-type.ts';
+import { machineOf } from '../../operations/machine-of.ts';
+import { callerSide } from './caller-side.ts';
 import { describeNamespaces } from './metrics.ts';
-import { Namespaces } from './operations.ts';
 import { NamespacePart } from './state/namespace-part.ts';
 
 /** Each namespace has a machine of its own, with all other data types. */
 export const namespaces: DataType<NamespacePart> = defineDataType({
-  name: 'namespaces',
-  table: tableOf(Namespaces),
+  ...callerSide,
   part: (_, types) => {
     const others = types.filter((type) => type !== namespaces);
     return new NamespacePart(() => machineOf(SERVER_MACHINE, others));

@@ -1,12 +1,8 @@
-import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
-import { Transactions } from './operations.ts';
-import { commit } from './runs.ts';
+import { callerSide } from './caller-side.ts';
 import { TransactionPart } from './state/transaction-part.ts';
 
 export const transactions: DataType<TransactionPart> = defineDataType({
-  name: 'transactions',
-  table: tableOf(Transactions),
+  ...callerSide,
   part: () => new TransactionPart(),
-  runs: { commit },
 });

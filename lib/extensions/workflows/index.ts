@@ -1,13 +1,12 @@
-import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
+import { callerSide } from './caller-side.ts';
 import { describeWorkflows, workflowFindings } from './health.ts';
-import { Workflows } from './operations.ts';
 import { RUNS } from './runs.ts';
 
 /** It has no part: workflows are client code on maps, queues and transactions, whose roles include them. */
 export const workflows: DataType = defineDataType({
-  name: 'workflows',
-  table: tableOf(Workflows),
+  ...callerSide,
+  // A server loads them at its start.
   runs: RUNS,
   service: workflowFindings,
   metrics: describeWorkflows,

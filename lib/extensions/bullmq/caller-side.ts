@@ -1,0 +1,3 @@
+import { type CallerSide, defineDataType } from '../../operations/data-type.ts';
+
+export const callerSide: CallerSide = defineDataType({ name: 'bullmq' });
