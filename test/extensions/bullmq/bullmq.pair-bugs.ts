@@ -1,7 +1,7 @@
 import type { PairBug } from '../../sim/known-bugs/pair-bugs.ts';
 
-const BULLMQ = 'data/bullmq/bullmq.workload';
-const WORKER_CALLS = 'data/bullmq/client/worker-calls';
+const BULLMQ = 'extensions/bullmq/bullmq.workload';
+const WORKER_CALLS = 'extensions/bullmq/client/worker-calls';
 
 export const bugs: readonly PairBug[] = [
   {
@@ -9,7 +9,7 @@ export const bugs: readonly PairBug[] = [
     seenIn: 'here',
     change: [
       [
-        'data/bullmq/client/queue-link',
+        'extensions/bullmq/client/queue-link',
         "role === 'worker' ? FOREVER_MS : (connection.timeoutMs ?? FOREVER_MS)",
         "role === 'worker' ? 5000 : FOREVER_MS",
       ],
@@ -25,8 +25,8 @@ export const bugs: readonly PairBug[] = [
     name: "a full memory refuses the progress of BullMQ's jobs",
     seenIn: 'here',
     change: [
-      ['data/bullmq/state/space-use', 'SUPPORTS.has(name)', 'false'],
-      ['data/bullmq/state/space-use', 'REPLACES.has(name)', "REPLACES.has(name) && name !== 'setProgress'"],
+      ['extensions/bullmq/state/space-use', 'SUPPORTS.has(name)', 'false'],
+      ['extensions/bullmq/state/space-use', 'REPLACES.has(name)', "REPLACES.has(name) && name !== 'setProgress'"],
       [WORKER_CALLS, "name === 'take' || this.closing !== undefined", 'true'],
       [WORKER_CALLS, 'isOfJob(first)', 'true'],
     ],
@@ -38,7 +38,7 @@ export const bugs: readonly PairBug[] = [
   {
     name: 'a new leader revives the lock of a BullMQ job whose completion was refused',
     seenIn: 'here',
-    change: [['data/bullmq/state/worker-commands', 'holder === null && job.token !== null', 'false']],
+    change: [['extensions/bullmq/state/worker-commands', 'holder === null && job.token !== null', 'false']],
     file: BULLMQ,
     workload: 'BullMQ: jobs that outlast their locks',
     event: 'leader killed',
