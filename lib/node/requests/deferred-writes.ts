@@ -3,8 +3,9 @@ import { frameFlags, frameSession, frameWindow } from '../../../protocol/client/
 import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { DEFERRABLE, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { Pipeline, Submit } from '../loop/pipeline.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import type { Stage } from './stage.ts';
 import { type Waiters, workerOf } from './waiters.ts';
 
 /** How long a command waits for another write. */
@@ -45,15 +46,15 @@ export interface DeferredWritesDeps extends Pick<
  * find nothing is held for as long as its worker waits: it is the answer to the next call, sent in advance, and saves a
  * round trip. Any other command keeps its place, and waits in the open batch for the next write.
  */
-export class DeferredWrites {
+export class DeferredWrites implements Stage {
   readonly #deps: DeferredWritesDeps;
-  readonly #passOn: Submit;
+  readonly #next: Stage;
   /** Oldest first. */
   #takes: DeferredTake[] = [];
 
-  constructor(deps: DeferredWritesDeps, passOn: Submit) {
+  constructor(deps: DeferredWritesDeps, next: Stage) {
     this.#deps = deps;
-    this.#passOn = passOn;
+    this.#next = next;
   }
 
   get dueMs(): number {
@@ -68,11 +69,11 @@ export class DeferredWrites {
       if (frameFlags(bytes, at) !== DEFERRABLE || next - at > MAX_FRAME_BYTES) continue;
       // The answers to a forwarded run return together, so one take would delay them all.
       if (!this.#leads || (sink.forwarded === true && next - at < end - start)) break;
-      if (from < at) this.#passOn(bytes, from, at, sink);
+      if (from < at) this.#next.submit(bytes, from, at, sink);
       this.#defer(bytes, at, next, sink);
       from = next;
     }
-    if (from < end) this.#passOn(bytes, from, end, sink);
+    if (from < end) this.#next.submit(bytes, from, end, sink);
     if (this.#takes.length > 0) this.#makeWay(bytes, start, end);
   }
 
@@ -128,7 +129,7 @@ export class DeferredWrites {
       });
       return;
     }
-    this.#passOn(bytes, at, next, sink);
+    this.#next.submit(bytes, at, next, sink);
     if (stock === null && pipeline.batcher.queuedCommands === queued + 1)
       pipeline.defer(loop.now + COMMAND_MS);
   }
@@ -138,7 +139,7 @@ export class DeferredWrites {
     if (sink === null) return;
     const { connected, replies } = this.#deps;
     if (sink.peer === undefined || (connected.has(sink.peer) && this.#leads))
-      this.#passOn(frame, 0, frame.length, sink);
+      this.#next.submit(frame, 0, frame.length, sink);
     else
       replies.refuseRun(
         frame,

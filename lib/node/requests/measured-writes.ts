@@ -1,24 +1,17 @@
 import { frameEnd, nonEmptyCommandStart } from '../../../protocol/client/write-frame.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { RequestRefusal } from '../holds/node-hold.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { DecodingLimit } from './decoding-limit.ts';
 import { HeldWrites } from './held-writes.ts';
+import { refuseUnlessRepeat, type RefusingDeps } from './refuse-writes.ts';
+import type { Stage } from './stage.ts';
 
-export interface MeasuringDeps extends Pick<CommonDeps, 'core' | 'loop' | 'state'> {
+export interface MeasuringDeps extends RefusingDeps, Pick<CommonDeps, 'core' | 'loop'> {
   readonly applier: Pick<Applier, 'applied'>;
   readonly decodingLimit: DecodingLimit;
   readonly pipeline: Pick<Pipeline, 'batcher'>;
-}
-
-/** Where writes go after they were measured. */
-export interface MeasuredRoutes {
-  readonly lead: Submit;
-  /** For writes that have waited, because this node may no longer lead. */
-  readonly route: Submit;
-  readonly refuse: (bytes: Uint8Array, at: number, next: number, sink: Sink, refusal: RequestRefusal) => void;
 }
 
 /**
@@ -26,16 +19,16 @@ export interface MeasuredRoutes {
  * runs it, so that command waits here until the pieces are applied and can be measured. All later writes wait behind it: they
  * must keep their order, and could otherwise replace a piece after it was measured.
  */
-export class MeasuredWrites {
+export class MeasuredWrites implements Stage {
   readonly #deps: MeasuringDeps;
-  readonly #routes: MeasuredRoutes;
+  readonly #next: Stage;
   readonly #held = new HeldWrites();
   /** The entry that the held writes wait for; null while earlier commands have no entry yet. */
   #awaitedIndex: number | null = null;
 
-  constructor(deps: MeasuringDeps, routes: MeasuredRoutes) {
+  constructor(deps: MeasuringDeps, next: Stage) {
     this.#deps = deps;
-    this.#routes = routes;
+    this.#next = next;
   }
 
   get heldBytes(): number {
@@ -49,11 +42,10 @@ export class MeasuredWrites {
 
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { decodingLimit, loop, state } = this.#deps;
-    const { lead, refuse } = this.#routes;
     let from = start;
     while (from < end && this.#held.bytes === 0) {
       const at = decodingLimit.nextToMeasure(bytes, from, end);
-      if (at > from) lead(bytes, from, at, sink);
+      if (at > from) this.#next.submit(bytes, from, at, sink);
       if (at === end) return;
       if (from === start) sink.answerTogether?.(bytes, start, end);
       from = at;
@@ -62,25 +54,25 @@ export class MeasuredWrites {
       if (decodingLimit.runsStaged(bytes, command, next) && !this.#arePiecesApplied()) break;
       // A command that has run under a leader with a larger heap is not decoded again, and must get its response.
       const refusal = state.isRepeat(bytes, at) ? null : decodingLimit.refusalOf(bytes, command, next);
-      if (refusal === null) lead(bytes, at, next, sink);
-      else refuse(bytes, at, next, sink, refusal);
+      if (refusal === null) this.#next.submit(bytes, at, next, sink);
+      else refuseUnlessRepeat(this.#deps, bytes, at, next, sink, refusal);
       from = next;
     }
     if (from < end) this.#held.add(bytes, from, end, sink, loop.now);
   }
 
-  /** Called at the end of each turn. */
-  review(): void {
+  /** Called at the end of each turn. Writes that need not wait any longer go to `earlier`, because this node may no longer lead. */
+  review(earlier: Stage): void {
     if (this.#held.bytes === 0) return;
     const { core, loop, pipeline } = this.#deps;
     if (pipeline.batcher.queuedCommands === 0) this.#awaitedIndex ??= core.lastIndex;
     if (core.role === 'leader' && !this.#arePiecesApplied()) return;
-    this.passOn(this.#routes.route);
+    this.release((...run) => earlier.submit(...run));
     loop.wake();
   }
 
   /** Passes all held writes to `submit`. */
-  passOn(submit: Submit): void {
+  release(submit: Submit): void {
     this.#held.drain(Infinity, submit);
     this.#awaitedIndex = null;
   }

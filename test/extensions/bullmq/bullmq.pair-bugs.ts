@@ -26,7 +26,11 @@ export const bugs: readonly PairBug[] = [
     seenIn: 'here',
     change: [
       ['extensions/bullmq/state/space-use', 'SUPPORTS.has(name)', 'false'],
-      ['extensions/bullmq/state/space-use', 'REPLACES.has(name)', "REPLACES.has(name) && name !== 'setProgress'"],
+      [
+        'extensions/bullmq/state/space-use',
+        'REPLACES.has(name)',
+        "REPLACES.has(name) && name !== 'setProgress'",
+      ],
       [WORKER_CALLS, "name === 'take' || this.closing !== undefined", 'true'],
       [WORKER_CALLS, 'isOfJob(first)', 'true'],
     ],

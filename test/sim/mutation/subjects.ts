@@ -22,7 +22,15 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
     survivors: {},
   },
   admission: {
-    sources: ['lib/node/requests/admission.ts', 'lib/node/requests/held-writes.ts'],
+    sources: [
+      'admission',
+      'batch-shortcut',
+      'term-fence',
+      'write-router',
+      'write-check',
+      'refuse-writes',
+      'held-writes',
+    ].map((name) => `lib/node/requests/${name}.ts`),
     tests: ['test/node/requests/admission.test.ts'],
     survivors: admissionSurvivors,
   },
