@@ -117,6 +117,12 @@ export class WorkMonitor implements NodeService {
     return this.#latest;
   }
 
+  /** Whether the last survey has all queues of a namespace, which need not exist. */
+  isComplete(namespace: string | undefined): boolean {
+    const watched = this.#namespaces.get(namespace);
+    return !this.#isUnreadable && (watched === undefined || watched.latest?.partial === false);
+  }
+
   get #latest(): WorkSurvey {
     const survey = (this.#survey ??= this.#surveyOf([...this.#namespaces.keys()]));
     return this.#isUnreadable ? { ...survey, partial: true } : survey;

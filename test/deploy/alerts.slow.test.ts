@@ -278,6 +278,7 @@ const CASES: Readonly<Record<string, Cases>> = {
     isOfShop: true,
     fires: {
       'with a worker': cluster(logs({ failed: 2, workers: 1 })),
+      'long after the worker has left': cluster(logs({ failed: 2 })),
       'while the workers restart': cluster(logs({ failed: 2, workers: from(NOW - 1, 0, 1) })),
       'with new addresses': replaced(cluster(logs({ failed: 2, workers: 1 })), NOW),
       'with values in progress': cluster({
@@ -286,7 +287,7 @@ const CASES: Readonly<Record<string, Cases>> = {
       }),
     },
     quiet: {
-      'a program without workers': cluster(logs({ waiting: 5, failed: 2 })),
+      'only waiting values': cluster(logs({ waiting: 5 })),
       'cut off': stale(logs({ failed: 2, workers: 1 }), logs({ workers: 1 })),
     },
   },

@@ -29,6 +29,7 @@ interface Health {
 
 export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: StateMachine | undefined): void {
   const all = machine === undefined ? [] : [...healthOf(machine)];
+  to.memory?.lookUpAbsent('workflow', (_name, labels) => machine && heldRuns(machine, labels));
   if (all.length === 0) return;
   const each = (figure: 'held' | 'failures'): [Labels, number][] =>
     all.map((one) => [
@@ -93,6 +94,18 @@ function* healthOf(machine: StateMachine): Generator<Health> {
         yield { namespace, workflow: name.slice(prefix.length), held: held.count, failures, postponed };
     }
   }
+}
+
+/** For a workflow that `healthOf` has left out. Returns undefined if its map cannot be read. */
+function heldRuns(machine: StateMachine, { namespace, workflow }: Labels): number | undefined {
+  for (const { machine: part, namespace: own = DEFAULT_NAMESPACE } of holdersOf(machine, OPEN_VIEW)) {
+    if (own !== namespace || !(part instanceof MapPart)) continue;
+    const held = unlessLost(() =>
+      askPart(part, Maps.count, { name: storeName(String(workflow)), prefix: HELD }),
+    );
+    return held instanceof UnreadablePage ? undefined : ((held as { count: number } | undefined)?.count ?? 0);
+  }
+  return 0;
 }
 
 /** Returns undefined for what does not exist, or cannot be read. */

@@ -1,11 +1,13 @@
 import type { QueueHealth, ScheduleReport, WorkSurvey } from '../../../protocol/client/work-list.ts';
 import { byNamespace, hasBacklog, isFailing } from '../../work-health/troubles.ts';
-import type { Labels, MetricSink } from '../../operations/metric-sink.ts';
+import type { AbsentValue, Labels, MetricSink } from '../../operations/metric-sink.ts';
 
 /** Programs that make a queue for each customer must not overwhelm the monitoring system. */
 const MAX_PER_NAMESPACE = 200;
 /** If many namespaces have more than the first number of queues, or of schedules, they share the second. */
 const [MIN_PER_NAMESPACE, MAX_OF_ALL] = [20, 5000];
+
+const OLDEST_WAITING = 'cordwood_queue_oldest_waiting_seconds';
 
 type Series = readonly [Labels, number][];
 
@@ -26,20 +28,11 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
     all.flatMap((queue) => seriesOf(labelsOf(queue), valueOf(queue)));
   to.gauge('cordwood_queue_jobs', 'Jobs in each state.', jobsByState(shown, backlogs));
   to.gauge(
-    'cordwood_queue_oldest_waiting_seconds',
+    OLDEST_WAITING,
     'How long the oldest waiting job has waited.',
     each(({ oldestWaitingMs }) => oldestWaitingMs / 1000, [...shown, ...backlogs]),
   );
-  const gauges: Record<string, [help: string, valueOf: (queue: QueueHealth) => number | undefined]> = {
-    workers: ['Number of connected workers. Only the leader reports the full count.', (q) => q.workers],
-    paused: ['1 if the queue is paused.', (q) => Number(q.paused)],
-    unserved: [
-      '1 if jobs are waiting and no worker is taking them.',
-      (q) => Number(q.troubles.some(({ code }) => code === 'QUEUE_NO_WORKER')),
-    ],
-  };
-  for (const [name, [help, valueOf]] of Object.entries(gauges))
-    to.gauge(`cordwood_queue_${name}`, help, each(valueOf));
+  for (const [name, help, valueOf] of OF_QUEUES) to.gauge(`cordwood_queue_${name}`, help, each(valueOf));
   for (const [name, total, help] of COUNTERS)
     to.counter(
       `cordwood_queue_${name}_total`,
@@ -86,6 +79,29 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
   to.gauge('cordwood_work_partial', '1 if some queues are not monitored.', Number(partial));
 }
 
+/** Looks up the gauges that `describeWork` omits. A queue that the survey lacks has been dropped only if its namespace `isComplete`. */
+export function absentWork(
+  survey: WorkSurvey,
+  isComplete: (namespace: string | undefined) => boolean,
+): AbsentValue {
+  const keyOf = ({ namespace, type, queue }: Labels): string => `${namespace}/${type}/${queue}`;
+  let queues: Map<string, QueueHealth> | undefined;
+  return (metric, labels) => {
+    queues ??= new Map(survey.queues.map((queue) => [keyOf(labelsOf(queue)), queue]));
+    const { namespace, state, schedule: scheduleName } = labels;
+    const queue = queues.get(keyOf(labels));
+    if (queue === undefined)
+      return isComplete(namespace === 'default' ? undefined : String(namespace)) ? 0 : undefined;
+    if (state !== undefined) return queue.jobs[state as keyof QueueHealth['jobs']];
+    if (metric === OLDEST_WAITING) return queue.oldestWaitingMs / 1000;
+    if (scheduleName === undefined)
+      return OF_QUEUES.find(([name]) => metric === `cordwood_queue_${name}`)?.[2](queue);
+    const schedule = queue.schedules.find(({ name }) => name === scheduleName);
+    if (schedule === undefined) return 0;
+    return OF_SCHEDULES.find(([name]) => metric === `cordwood_schedule_${name}`)?.[2](schedule);
+  };
+}
+
 /** Without `flatMap` and spreads, which would stall the node for a namespace with 20,000 backlogs. */
 function jobsByState(shown: readonly QueueHealth[], backlogs: readonly QueueHealth[]): Series {
   const series: [Labels, number][] = [];
@@ -112,6 +128,16 @@ const COUNTERS = [
   ['failed_attempts', 'failedTries', 'Job attempts that failed.'],
   ['failed', 'failed', 'Jobs that failed permanently.'],
 ] as const;
+
+const OF_QUEUES: readonly [string, string, (queue: QueueHealth) => number | undefined][] = [
+  ['workers', 'Number of connected workers. Only the leader reports the full count.', (q) => q.workers],
+  ['paused', '1 if the queue is paused.', (q) => Number(q.paused)],
+  [
+    'unserved',
+    '1 if jobs are waiting and no worker is taking them.',
+    (q) => Number(q.troubles.some(({ code }) => code === 'QUEUE_NO_WORKER')),
+  ],
+];
 
 const OF_SCHEDULES: readonly [string, string, (schedule: ScheduleReport) => number | undefined][] = [
   ['next_run_timestamp_seconds', "Unix time of the schedule's next run.", ({ nextMs }) => nextMs / 1000],

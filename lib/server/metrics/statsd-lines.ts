@@ -1,11 +1,20 @@
+import { createHash } from 'node:crypto';
 import type { LatencyCounts } from '../../node/loop/latency.ts';
 import type { Labels, MetricSink, Values } from '../../operations/metric-sink.ts';
+import { SentGauges } from './sent-gauges.ts';
 
 /**
  * The size that fits into one Ethernet packet with its headers: a larger datagram is lost if one of its fragments is.
  */
 const MAX_DATAGRAM_BYTES = 1_432;
 const PERCENTILES = [50, 99] as const;
+/** The labels whose values users choose. */
+const NAME_LABELS = new Set(['namespace', 'stack', 'queue', 'schedule', 'workflow', 'identity']);
+/** A dot would begin a new level of the name, and some daemons refuse or replace other characters. */
+const NOT_IN_NAMES = /[^A-Za-z0-9_-]+/g;
+/** These end a tag or a line, or begin the list of tags. */
+const NOT_IN_TAGS = /[,|#\s\p{Cc}]+/gu;
+const HASH_DIGITS = 12;
 
 export interface LineFormat {
   readonly prefix: string;
@@ -17,6 +26,7 @@ export interface LineFormat {
 export class StatsdTotals {
   readonly counters: Map<string, number> = new Map();
   readonly histograms: Map<string, LatencyCounts> = new Map();
+  readonly gauges: SentGauges = new SentGauges();
 }
 
 const MAX_COUNTERS = 20_000;
@@ -29,18 +39,25 @@ export class StatsdLines implements MetricSink {
   readonly #format: LineFormat;
   readonly #totals: StatsdTotals;
   readonly #lines: string[] = [];
+  /** Most names of stacks and queues occur in several lines. */
+  readonly #hashedNames = new Map<string, string>();
+  readonly memory: SentGauges;
   /** Names of the lines that are too long for a datagram. */
   readonly tooLong: string[] = [];
 
   constructor(format: LineFormat, totals: StatsdTotals) {
     this.#format = format;
     this.#totals = totals;
+    this.memory = totals.gauges;
     // Daemons repeat the last gauges of a node that has died, so only this counter shows that it has.
     this.#add('up', {}, 1, 'c');
   }
 
   gauge(name: string, _help: string, value: Values): void {
-    for (const [labels, each] of valuesOf(value)) this.#add(shortName(name), labels, each, 'g');
+    for (const [labels, each] of valuesOf(value)) {
+      this.#add(shortName(name), labels, each, 'g');
+      if (typeof value !== 'number') this.memory.add(name, labels, each);
+    }
   }
 
   counter(name: string, _help: string, value: Values): void {
@@ -69,34 +86,51 @@ export class StatsdLines implements MetricSink {
       this.#add(`${short}.p${percent}_ms`, {}, percentile(percent, counts, now.boundsMs), 'g');
   }
 
-  /** Returns the lines, as many as fit in each datagram. */
+  /** Ends the report. Returns its lines, as many as fit in each datagram. */
   datagrams(): string[] {
+    for (const { name, labels, value } of this.memory.corrections())
+      this.#add(shortName(name), labels, value, 'g');
     const datagrams: string[] = [];
-    let last = '';
+    let room = 0;
     for (const line of this.#lines) {
-      // All of it is ASCII.
-      if (last !== '' && last.length + 1 + line.length > MAX_DATAGRAM_BYTES) {
-        datagrams.push(last);
-        last = '';
+      const bytes = Buffer.byteLength(line);
+      if (bytes < room) {
+        datagrams[datagrams.length - 1] += `\n${line}`;
+        room -= 1 + bytes;
+      } else {
+        datagrams.push(line);
+        room = MAX_DATAGRAM_BYTES - bytes;
       }
-      last += last === '' ? line : `\n${line}`;
     }
-    if (last !== '') datagrams.push(last);
     return datagrams;
   }
 
   #add(name: string, labels: Labels, value: number, type: 'c' | 'g'): void {
     if (!Number.isFinite(value)) return;
     const { prefix, tags } = this.#format;
-    const parts = tags === null ? Object.values(labels).map(namePart) : [];
-    const all = tags === null ? [] : Object.entries({ ...tags, ...labels }).map(tag);
+    const entries = Object.entries({ ...tags, ...labels });
+    const parts = tags === null ? entries.map(([key, text]) => this.#escaped(key, String(text))) : [];
+    const all =
+      tags === null ? [] : entries.map(([key, text]) => `${key}:${this.#escaped(key, String(text))}`);
     const full = [prefix, name, ...parts].join('.');
     const lineOf = (number: number): string =>
       `${full}:${decimal(number)}|${type}${all.length === 0 ? '' : `|#${all.join(',')}`}`;
     // StatsD treats a gauge with a sign as a difference from the last value, so that is set to 0 in the same datagram.
     const line = value < 0 ? `${lineOf(0)}\n${lineOf(value)}` : lineOf(value);
-    if (line.length <= MAX_DATAGRAM_BYTES) this.#lines.push(line);
+    if (Buffer.byteLength(line) <= MAX_DATAGRAM_BYTES) this.#lines.push(line);
     else this.tooLong.push(full.slice(0, 100));
+  }
+
+  /** A name that loses characters gets a hash, so that it stays apart from other names. */
+  #escaped(label: string, text: string): string {
+    const allowed = text.replaceAll(this.#format.tags === null ? NOT_IN_NAMES : NOT_IN_TAGS, '_') || '_';
+    if (allowed === text || !NAME_LABELS.has(label)) return allowed;
+    let hashed = this.#hashedNames.get(text);
+    if (hashed === undefined) {
+      hashed = `${allowed}-${createHash('sha256').update(text).digest('hex').slice(0, HASH_DIGITS)}`;
+      this.#hashedNames.set(text, hashed);
+    }
+    return hashed;
   }
 }
 
@@ -112,15 +146,6 @@ function shortName(name: string): string {
 /** Returns by how much a counter has grown. If it is smaller than before, it has started again at 0. */
 function growth(now: number, before = 0): number {
   return now < before ? now : now - before;
-}
-
-/** A dot would begin a new level of the name, and some daemons refuse or replace other characters. */
-function namePart(value: string | number): string {
-  return String(value).replaceAll(/[^A-Za-z0-9_-]+/g, '_') || '_';
-}
-
-function tag([key, value]: [string, string | number]): string {
-  return `${key}:${String(value).replaceAll(/[^A-Za-z0-9_./:-]+/g, '_') || '_'}`;
 }
 
 /** Writes a number without an exponent. */

@@ -13,7 +13,7 @@ import { describeServer, describeMachine, describeNode } from './describe-metric
 import type { ServerCounts } from './server-counts.ts';
 import { type LineFormat, StatsdLines, StatsdTotals } from './statsd-lines.ts';
 import { STATSD_PORT, type StatsdSettings } from './statsd-settings.ts';
-import { describeWork } from './describe-work.ts';
+import { absentWork, describeWork } from './describe-work.ts';
 import { workMonitorOf } from '../../work-health/work-monitor.ts';
 
 const INTERVAL_MS = 10_000;
@@ -102,7 +102,15 @@ export class Statsd {
     const metrics = node.metrics?.();
     if (metrics !== undefined) {
       describeNode(lines, metrics, server);
-      describeWork(lines, workMonitorOf(node)?.survey());
+      const work = workMonitorOf(node);
+      if (work !== undefined) {
+        const survey = work.survey();
+        describeWork(lines, survey);
+        lines.memory.lookUpAbsent(
+          'queue',
+          absentWork(survey, (namespace) => work.isComplete(namespace)),
+        );
+      }
       describeMachine(lines, metrics);
     }
     describeServer(lines, server);

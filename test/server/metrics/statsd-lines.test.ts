@@ -100,3 +100,52 @@ t.test('datagrams contain whole lines and at most 1,432 bytes', async (t) => {
   t.ok(all.every((line) => /^p{200}\.[a-z_]+(\.\d+)?:1\|[cg]$/.test(line)));
   t.equal(lines.tooLong.length, 1);
 });
+
+t.test('names that users choose stay distinct, and tags keep them where they can', async (t) => {
+  const names = ['mail', 'mail_high', 'mail.high', 'mail,high', 'mail high', '邮件', '日志', 'почта', '_'];
+  for (const label of ['stack', 'queue', 'schedule', 'workflow']) {
+    const fill = (to: StatsdLines): void =>
+      to.gauge(
+        'cordwood_x',
+        '',
+        names.map((name) => [{ [label]: name }, 1]),
+      );
+    const plain = linesOf(fill).slice(1);
+    const tags = linesOf(fill, { prefix: 'p', tags: {} } as never)
+      .slice(1)
+      .map((line) => line.split(`|#${label}:`)[1]!);
+    t.strictSame([new Set(plain).size, new Set(tags).size], [names.length, names.length]);
+    t.ok(plain.every((line) => /^cordwood\.x\.[\w-]+:1\|g$/.test(line)));
+    t.strictSame(plain.slice(0, 2), ['cordwood.x.mail:1|g', 'cordwood.x.mail_high:1|g']);
+    t.strictSame(
+      tags.map((tag) => tag.replace(/-[0-9a-f]{12}$/, '-HASH')),
+      names.map((name) => name.replace(/[, ]high/, '_high-HASH')),
+    );
+  }
+});
+
+t.test('the size of a datagram is counted in bytes', async (t) => {
+  const lines = new StatsdLines({ prefix: 'p', tags: {} }, new StatsdTotals());
+  for (let i = 0; i < 20; i++) lines.gauge('cordwood_x', '', [[{ stack: '邮'.repeat(100) + i }, 1]]);
+  t.ok(lines.datagrams().every((each) => Buffer.byteLength(each) <= 1_432));
+});
+
+t.test('a series that ends is set to 0, in three reports because one may be lost', async (t) => {
+  const totals = new StatsdTotals();
+  const flush = (fill: (to: StatsdLines) => void = () => undefined): string[] =>
+    linesOf(fill, PLAIN, totals).slice(1);
+  flush((to) => {
+    to.gauge('cordwood_x', '', [
+      [{ peer: 2 }, 5],
+      [{ peer: 3 }, 0],
+      [{ queue: 'unknown' }, 5],
+    ]);
+    to.gauge('cordwood_backup_base_seconds', '', 5);
+  });
+  const unknown = (to: StatsdLines): void => to.memory.lookUpAbsent('queue', () => undefined);
+  const zero = ['cordwood.x.2:0|g'];
+  t.strictSame(
+    [1, 2, 3, 4].map(() => flush(unknown)),
+    [zero, zero, zero, []],
+  );
+});

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
 import { until } from '../../support/until.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 
@@ -66,6 +67,77 @@ t.test('StatsD gets the same metrics as Prometheus', async (t) => {
       sample,
     );
   }
+});
+
+/** Starts a node that reports to a daemon. `reported` resolves when a whole report has begun and arrived. */
+async function startReporting(
+  t: Test,
+): Promise<{ daemon: Daemon; client: Client; reported: () => Promise<unknown> }> {
+  const daemon = await Daemon.start(t);
+  const node = await startOneNode(t);
+  const server = await startServer({
+    node,
+    listen: { port: 0 },
+    statsd: { address: daemon.address, intervalMs: 50 },
+  });
+  t.teardown(() => server.close());
+  const client = await Client.connect({ addresses: [server.address] });
+  t.teardown(() => client.close());
+  const reported = (): Promise<unknown> => {
+    const reports = daemon.counters.get('cordwood.up') ?? 0;
+    return until('more reports', () => daemon.counters.get('cordwood.up')! > reports + 2);
+  };
+  return { daemon, client, reported };
+}
+
+const waitingOn = (stack: string): string => `cordwood.stack_values.default.${stack}.waiting`;
+const waitingIn = (queue: string): string => `cordwood.queue_jobs.default.queues.${queue}.waiting`;
+
+t.test('the backlog of a dropped stack or queue ends at 0', async (t) => {
+  const { daemon, client, reported } = await startReporting(t);
+  const backlogs = (): unknown[] =>
+    [waitingOn('mail'), waitingIn('reports')].map((name) => daemon.gauges.get(name));
+  await client.stack('mail').pushMany([1, 2, 3]);
+  await client.queue('reports').push(1);
+  await reported();
+  t.strictSame(backlogs(), [3, 1]);
+  await client.stack('mail').drop();
+  await client.queue('reports').drop();
+  await reported();
+  t.strictSame(backlogs(), [0, 0]);
+  await client.stack('mail').push(1);
+  await reported();
+  t.strictSame(backlogs(), [1, 0], 'a stack that the daemon knows is sent with a single value, too');
+});
+
+t.test('a stack that larger ones have displaced keeps its true size', async (t) => {
+  const { daemon, client, reported } = await startReporting(t);
+  const small = client.stack('small');
+  await small.pushMany([1, 2]);
+  await reported();
+  await Promise.all(Array.from({ length: 200 }, (_, i) => client.stack(`s${i}`).pushMany([...'0123456789'])));
+  await until('it is omitted', () => daemon.gauges.get('cordwood.stacks_omitted.default') === 1);
+  await reported();
+  t.equal(daemon.gauges.get(waitingOn('small')), 2);
+  await small.push(3);
+  await until('it has grown', () => daemon.gauges.get(waitingOn('small')) === 3);
+  await small.drop();
+  await until('it has ended', () => daemon.gauges.get(waitingOn('small')) === 0);
+});
+
+t.test("the stacks of a consumer's values do not pile up in the daemon", async (t) => {
+  const { daemon, client, reported } = await startReporting(t);
+  await client.stack('work').pushMany([1, 2, 3]);
+  for (const id of ['7f3a9c', '0b44e1']) {
+    await client.stack('work').move(`work.ann.${id}`);
+    await reported();
+    await client.stack(`work.ann.${id}`).drop();
+  }
+  await reported();
+  t.strictSame(
+    [...daemon.gauges].filter(([name]) => /stack_values.*waiting/.test(name)),
+    [[waitingOn('work'), 1]],
+  );
 });
 
 t.test('metrics are sent once the network is up, if it was down at the start', async (t) => {

@@ -1,27 +1,46 @@
 import { DEFAULT_NAMESPACE } from '../../../../protocol/namespaces.ts';
 import type { Labels, MetricSink } from '../../../operations/metric-sink.ts';
-import { type NamespaceStacks, withinTotalLimit } from './survey-stacks.ts';
+import { hasFailures, isWorked, type StackFigures } from './choose-stacks.ts';
+import type { Figure, StackMonitor } from './stack-monitor.ts';
 
 const STATES = ['waiting', 'taken', 'failed'] as const;
+const VALUES = 'cordwood_stack_values';
 
-export function describeStacks(to: MetricSink, all: readonly NamespaceStacks[]): void {
-  if (all.length === 0) return;
-  const surveys = withinTotalLimit(all);
+export function describeStacks(to: MetricSink, monitor: StackMonitor | undefined): void {
+  if (monitor === undefined) return;
+  const surveys = monitor.survey();
+  to.memory?.lookUpAbsent('stack', (_name, { namespace, stack, state = 'workers' }) =>
+    monitor.figureOf(
+      namespace === DEFAULT_NAMESPACE ? undefined : String(namespace),
+      String(stack),
+      state as Figure,
+    ),
+  );
+  if (surveys.length === 0) return;
   const values: [Labels, number][] = [];
   const workers: [Labels, number][] = [];
-  for (const { namespace = DEFAULT_NAMESPACE, described } of surveys)
-    for (const figures of described) {
+  const omissions: [Labels, number][] = [];
+  for (const { namespace = DEFAULT_NAMESPACE, described, omitted } of surveys) {
+    // A receiver that never forgets a name would collect one for each value that a consumer has processed.
+    const sent = described.filter(
+      (one) =>
+        !hasOnlyOneValue(one) ||
+        (to.memory?.has(VALUES, { namespace, stack: one.name, state: 'waiting' }) ?? true),
+    );
+    for (const figures of sent) {
       const stack = figures.name;
       for (const state of STATES) values.push([{ namespace, stack, state }, figures[state]]);
       if (figures.workers !== null) workers.push([{ namespace, stack }, figures.workers]);
     }
+    omissions.push([{ namespace }, omitted + described.length - sent.length]);
+  }
   if (values.length > 0) {
-    to.gauge('cordwood_stack_values', 'Values of the stack in each state.', values);
+    to.gauge(VALUES, 'Values of the stack in each state.', values);
     to.gauge('cordwood_stack_workers', 'Workers of the stack that hold their lock.', workers);
   }
-  to.gauge(
-    'cordwood_stacks_omitted',
-    'Number of stacks omitted from the per-stack metrics.',
-    surveys.map(({ namespace = DEFAULT_NAMESPACE, omitted }) => [{ namespace }, omitted]),
-  );
+  to.gauge('cordwood_stacks_omitted', 'Number of stacks omitted from the per-stack metrics.', omissions);
+}
+
+function hasOnlyOneValue(stack: StackFigures): boolean {
+  return stack.waiting === 1 && !isWorked(stack) && !hasFailures(stack);
 }

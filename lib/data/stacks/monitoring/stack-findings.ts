@@ -5,9 +5,10 @@ import {
   hasFailures,
   isStranded,
   MAX_DESCRIBED,
-  type NamespaceStacks,
+  RESERVED_SHARE,
   type StackFigures,
-} from './survey-stacks.ts';
+} from './choose-stacks.ts';
+import type { NamespaceStacks } from './survey-stacks.ts';
 
 const MAX_FINDINGS_PER_CODE = 3;
 
@@ -49,7 +50,7 @@ export function stackFindings(surveys: readonly NamespaceStacks[]): Finding[] {
     return troubled.flatMap(({ namespace, described, omitted }) => {
       const all = described.filter(applies);
       const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
-      const atLeast = omitted > 0 && described.length >= MAX_DESCRIBED ? 'at least ' : '';
+      const atLeast = omitted > 0 && all.length >= MAX_DESCRIBED * RESERVED_SHARE ? 'at least ' : '';
       const rest =
         all.length > most ? ` (and ${atLeast}${counted(all.length - most, 'more stack')} like it)` : '';
       return all.slice(0, most).map((stack, i) => {

@@ -6,13 +6,14 @@ import type { Finding } from '../../../util/finding.ts';
 import { isReplicaCurrent } from '../../../work-health/current-replica.ts';
 import { STACK_DIRECTORY, type StackDirectory } from '../state/stack-directory.ts';
 import { failedNameOf } from '../worker-names.ts';
+import { hasFailures, type StackFigures } from './choose-stacks.ts';
 import { stackFindings } from './stack-findings.ts';
 import {
-  hasFailures,
+  type FullSurvey,
   type NamespaceStacks,
   type StackSources,
-  type StackSurvey,
   surveyStacks,
+  withinTotalLimit,
 } from './survey-stacks.ts';
 
 /** A caller waits for the survey of so many stacks, in all namespaces together. That takes a few milliseconds at most. */
@@ -27,6 +28,8 @@ const REST_FACTOR = 150;
 /** The first slice comes after the scrape that has asked for it. A process that was frozen in a slice must not rest for hours. */
 const [MIN_REST_MS, MAX_REST_MS] = [50, 10_000];
 
+export type Figure = Exclude<keyof StackFigures, 'name'>;
+
 type StackMonitorDeps = Pick<ServiceDeps, 'core' | 'state' | 'loop' | 'runtime' | 'logger'>;
 
 /** The service that monitors stacks. Their machine brings it to its node. */
@@ -34,9 +37,10 @@ export const stackHealth: ServiceDefinition = { name: 'stacks', create: (node) =
 
 interface Watched extends StackSources {
   readonly namespace: string | undefined;
+  shown: ReadonlySet<string>;
   /** Null until the first pass has ended. */
-  latest: StackSurvey | null;
-  pass: Generator<void, StackSurvey> | null;
+  latest: FullSurvey | null;
+  pass: Generator<void, FullSurvey> | null;
   /** The applied index when the last pass began. */
   index: Index;
 }
@@ -49,6 +53,8 @@ export class StackMonitor implements NodeService {
   readonly #node: StackMonitorDeps;
   /** In the order in which they get their next steps. */
   #watched = new Map<StackDirectory, Watched>();
+  /** Null if the state could not be read for the last survey. */
+  #byNamespace: Map<string | undefined, Watched> | null = null;
   #cancelSlice: (() => void) | null = null;
   #restUntilMs = 0;
   #hasWarned = false;
@@ -58,11 +64,33 @@ export class StackMonitor implements NodeService {
     this.#node = node;
   }
 
-  survey(): NamespaceStacks[] {
-    if (this.#findNamespaces()) this.#beginPasses();
-    return [...this.#watched.values()].flatMap(({ namespace, latest }) =>
-      latest === null ? [] : [{ namespace, ...latest }],
+  /** Returns the stacks that the metrics describe. */
+  survey(): readonly NamespaceStacks[] {
+    const isReadable = this.#findNamespaces();
+    if (isReadable) this.#beginPasses();
+    const all = new Map([...this.#watched.values()].map((watched) => [watched.namespace, watched]));
+    this.#byNamespace = isReadable ? all : null;
+    const surveys = withinTotalLimit(
+      [...all.values()].flatMap(({ namespace, latest }) =>
+        latest === null ? [] : [{ namespace, described: latest.described, omitted: latest.omitted }],
+      ),
+      (namespace) => all.get(namespace)!.shown,
     );
+    for (const { namespace, described } of surveys)
+      all.get(namespace)!.shown = new Set(described.map(({ name }) => name));
+    return surveys;
+  }
+
+  /** Call it right after `survey`, for any stack, even one that is omitted or does not exist. Returns undefined if the figure is unknown. */
+  figureOf(namespace: string | undefined, name: string, figure: Figure): number | undefined {
+    if (this.#byNamespace === null) return undefined;
+    const watched = this.#byNamespace.get(namespace);
+    if (watched === undefined) return 0;
+    const { stacks, latest } = watched;
+    if (figure === 'waiting' || figure === 'failed')
+      return stacks.sizeOf(figure === 'failed' ? failedNameOf(name) : name) ?? 0;
+    if (latest === null || (figure === 'workers' && !latest.knowsWorkers)) return undefined;
+    return latest.worked.get(name)?.[figure] ?? 0;
   }
 
   findings(onlyCheap = false): Finding[] {
@@ -90,12 +118,20 @@ export class StackMonitor implements NodeService {
       }
     } catch (error) {
       this.#warn(error);
+      return false;
     }
     for (const stacks of this.#watched.keys()) if (!directories.has(stacks)) this.#watched.delete(stacks);
     for (const [stacks, namespace] of directories) {
       if (this.#watched.has(stacks)) continue;
       const sources = { stacks, locks: locks.get(namespace) };
-      this.#watched.set(stacks, { ...sources, namespace, latest: null, pass: null, index: -1 });
+      this.#watched.set(stacks, {
+        ...sources,
+        namespace,
+        shown: new Set(),
+        latest: null,
+        pass: null,
+        index: -1,
+      });
     }
     return true;
   }

@@ -62,8 +62,9 @@ t.test('names stay text', async (t) => {
     });
   });
 
-  const wanted = 'cordwood.stack_values.default.a_1_up_b_n_c_9_g_cordwood_member_replace_2.waiting:2|g';
-  await until('StatsD has the stack', () => lines.has(wanted));
+  const wanted =
+    /^cordwood.stack_values.default.a_1_up_b_n_c_9_g_cordwood_member_replace_2-\w{12}.waiting:2\|g$/;
+  await until('StatsD has the stack', () => [...lines].some((line) => wanted.test(line)));
   t.strictSame(
     [...lines].filter((line) => !/^cordwood\.[\w.-]+:-?[\d.]+\|[cg]$/.test(line)),
     [],
@@ -89,9 +90,18 @@ for (const thread of [false, true])
     await client.stack('logs/failed').pushMany([1, 2, 3]);
     await shop.stack('logs').push('rotten');
     void shop.stack('logs').work(fail, QUIET);
-    await until('the value has failed', () => stackTroubles(node).length > 0);
-    t.strictSame(stackTroubles(node), ['STACK_FAILED_VALUES shop logs 1']);
-    t.match(node.explain().summary, 'the stack "logs" in the namespace shop has 1 failed value');
+    await until('the value has failed', () => stackTroubles(node).length > 1);
+    t.strictSame(stackTroubles(node).sort(), [
+      'STACK_FAILED_VALUES default logs 3',
+      'STACK_FAILED_VALUES shop logs 1',
+    ]);
+    t.match(
+      node
+        .explain()
+        .findings.map(({ message }) => message)
+        .join(),
+      'the stack "logs" in the namespace shop has 1 failed value',
+    );
     const all = [
       'cordwood_stack_values{namespace="default",stack="logs",state="waiting"} 2',
       'cordwood_stack_values{namespace="default",stack="logs",state="taken"} 0',

@@ -78,7 +78,7 @@ t.test('the life of a worker', async (t) => {
   await cluster.settle(client.close());
 });
 
-t.test('a program without workers gets no finding, whatever its stacks and locks are called', async (t) => {
+t.test('a program without workers gets a finding only for values on NAME/failed', async (t) => {
   const cluster = await SimulatedCluster.start();
   const plain = [
     'a',
@@ -96,13 +96,27 @@ t.test('a program without workers gets no finding, whatever its stacks and locks
   await cluster.settle(cluster.defaultClient.stack(`a/taken/${WORKER_ID}/1`).create());
   for (const name of ['a/workers/1', `a/workers/${WORKER_ID}`, `c/workers/${WORKER_ID}`])
     await cluster.settle(cluster.defaultClient.lock(name).acquire());
-  t.strictSame(troubles(cluster), []);
+  t.strictSame(troubles(cluster), ['STACK_FAILED_VALUES default a 1', 'STACK_FAILED_VALUES default b 1']);
   t.strictSame(series(cluster), {
     ...Object.assign({}, ...plain.map((name) => figures(`default ${name}`, 1))),
     ...figures('default a', 1, 0, 1),
     ...figures('default b', 0, 0, 1),
     'default omitted': 0,
   });
+});
+
+t.test('failed values are reported after their worker has left, until they are removed', async (t) => {
+  const cluster = await SimulatedCluster.start();
+  const worker = cluster.client();
+  await cluster.settle(worker.stack('logs').push('bad'));
+  startWorker(worker, 'logs');
+  await cluster.run(1000);
+  await cluster.settle(worker.close());
+  await cluster.run(2 * LEASE_MS);
+  t.has(series(cluster), figures('default logs', 0, 0, 1, 0));
+  t.strictSame(troubles(cluster), ['STACK_FAILED_VALUES default logs 1']);
+  await cluster.settle(cluster.defaultClient.stack('logs/failed').clear());
+  t.strictSame(troubles(cluster), []);
 });
 
 t.test('a worker on a stack that does not exist, and one on failed values', async (t) => {
@@ -116,37 +130,42 @@ t.test('a worker on a stack that does not exist, and one on failed values', asyn
     ...figures('default new', 0, 0, 0, 1),
     'default omitted': 0,
   });
-  t.strictSame(troubles(cluster), []);
+  t.strictSame(troubles(cluster), ['STACK_FAILED_VALUES default a 1']);
   kill(cluster.defaultClient);
 });
 
-t.test('up to 200 stacks are all described, and of more, those with traces of workers', async (t) => {
-  const cluster = await SimulatedCluster.start();
-  const described = (): string[] =>
-    monitorOf(cluster.leader!.raft!)
-      .survey()[0]!
-      .described.map(({ name }) => name);
-  const customers = numbered(199, (i) => `c${i}`);
-  await pushTo(cluster, [...customers, 'z', 'z', 'z', 'z/failed', 'c0007/failed']);
-  await cluster.settle(cluster.defaultClient.stack('c0008/failed').create());
-  const worker = cluster.client();
-  startWorker(worker, 'z');
-  await cluster.run(1000);
-  t.strictSame(described(), [...customers, 'z']);
-  t.has(series(cluster), { 'default omitted': 0 });
+t.test(
+  'up to 200 stacks are all described, and of more, those with failed values or workers first',
+  async (t) => {
+    const cluster = await SimulatedCluster.start();
+    const described = (): string[] =>
+      monitorOf(cluster.leader!.raft!)
+        .survey()[0]!
+        .described.map(({ name }) => name);
+    const customers = numbered(199, (i) => `c${i}`);
+    await pushTo(cluster, [...customers, 'z', 'z', 'z', 'z/failed', 'c0007/failed']);
+    await cluster.settle(cluster.defaultClient.stack('c0008/failed').create());
+    const worker = cluster.client();
+    startWorker(worker, 'z');
+    await cluster.run(1000);
+    t.strictSame(described(), [...customers, 'z']);
+    t.has(series(cluster), { 'default omitted': 0 });
 
-  await pushTo(cluster, ['one more']);
-  const z = figures('default z', 1, 2, 1, 1);
-  t.strictSame(series(cluster), { ...figures('default c0007', 1, 0, 1), ...z, 'default omitted': 199 });
+    await pushTo(cluster, ['one more']);
+    const z = figures('default z', 1, 2, 1, 1);
+    t.strictSame(described(), [...customers, 'z'], 'the series do not end');
+    t.has(series(cluster), { ...figures('default c0007', 1, 0, 1), ...z, 'default omitted': 1 });
 
-  await pushTo(
-    cluster,
-    numbered(1000, (i) => `d${i}/failed`),
-  );
-  t.strictSame(described(), ['c0007', ...numbered(198, (i) => `d${i}`), 'z'], 'a worker comes first');
-  t.has(series(cluster), { ...z, 'default omitted': 1001 });
-  kill(worker);
-});
+    await pushTo(
+      cluster,
+      numbered(1000, (i) => `d${i}/failed`),
+    );
+    const kept = [...customers.slice(0, 20), ...numbered(179, (i) => `d${i}`), 'z'];
+    t.strictSame(described(), kept, 'workers and backlogs keep their places');
+    t.has(series(cluster), { ...z, 'default omitted': 1001 });
+    kill(worker);
+  },
+);
 
 t.test('three stacks stand for all with the same trouble, and each is counted', async (t) => {
   const cluster = await SimulatedCluster.start();

@@ -33,6 +33,10 @@ class Namespace {
     this.stacks.apply(bytes, 0, bytes.length, this.#out);
   }
 
+  fill(name: string, count: number): void {
+    for (let i = 0; i < count; i++) this.stack(StackOp.push, name, i);
+  }
+
   lock(op: 'acquire' | 'release', stack: string, id: string): void {
     const bytes = encodeValue([
       Locks[op].op,
@@ -197,13 +201,13 @@ t.test('all namespaces together describe a bounded number of stacks', async (t) 
 
   namespaces['more'] = new Namespace(1);
   node.state.appliedIndex++;
-  const omitted = Object.fromEntries(Object.keys(namespaces).map((name) => [`${name} omitted`, 200]));
-  t.strictSame(settled(), {
-    ...omitted,
-    'more omitted': 1,
-    'n24 omitted': 199,
-    ...figures('n24 customer/7', 0, 0, 1),
-  });
+  const full = settled();
+  t.equal(Object.keys(full).length, 5000 * 4 + 26);
+  t.has(full, { 'more omitted': 1, 'n24 omitted': 0, ...figures('n24 customer/7', 0, 0, 1) });
+
+  namespaces['more'].fill('customer/0', 10);
+  node.state.appliedIndex++;
+  t.has(settled(), figures('more customer/0', 10), 'a backlog displaces an empty stack');
 
   for (const namespace of Object.values(namespaces))
     for (let i = 0; i < 200; i++) namespace.stack(StackOp.push, `customer/${i}/failed`, 1);
@@ -211,7 +215,70 @@ t.test('all namespaces together describe a bounded number of stacks', async (t) 
   node.state.appliedIndex++;
   const series = settled();
   t.equal(Object.keys(series).length, 5000 * 4 + 26);
-  t.has(series, figures('more customer/0', 0, 1, 1), 'a stack with a finding comes first');
+  t.has(series, figures('more customer/0', 10, 1, 1), 'a stack with a finding comes first');
+});
+
+/** Returns a function that surveys `shop` again, and returns the names of the described stacks. */
+function describerOf(shop: Namespace): () => string[] {
+  const { node, monitor, runSlices } = nodeOf({ shop });
+  return () => {
+    node.state.appliedIndex++;
+    monitor.survey();
+    runSlices();
+    return monitor.survey()[0]!.described.map(({ name }) => name);
+  };
+}
+
+const numbered = (prefix: string, from: number, to: number): string[] =>
+  Array.from({ length: to - from }, (_, i) => prefix + String(from + i).padStart(4, '0'));
+
+t.test('a backlog is described beside the stacks of any number of consumers, which are not', async (t) => {
+  for (const consumers of [200, 6000]) {
+    const shop = new Namespace(0);
+    shop.fill('work', 10_000);
+    for (const name of numbered('busy/', 0, consumers)) shop.fill(name, 1);
+    t.strictSame(describerOf(shop)(), ['work']);
+  }
+});
+
+t.test('the largest stacks are described, wherever their names sort', async (t) => {
+  const shop = new Namespace(0);
+  const names = numbered('s', 0, 1500);
+  const isLarge = (i: number): boolean => i % 15 === 0 || i % 15 === 14;
+  for (const [i, name] of names.entries()) shop.fill(name, isLarge(i) ? 6 + (i % 3) : 2 + (i % 4));
+  t.strictSame(
+    describerOf(shop)(),
+    names.filter((_, i) => isLarge(i)),
+  );
+});
+
+t.test(
+  'stacks of about the same size do not take turns, but a clearly larger one gets a place',
+  async (t) => {
+    const shop = new Namespace(0);
+    for (const name of numbered('s', 0, 1000)) shop.fill(name, 8);
+    const described = describerOf(shop);
+    const first = described();
+    t.strictSame(first, numbered('s', 0, 200));
+    shop.fill('a new one', 8);
+    for (const name of first) shop.stack(StackOp.pop, name);
+    for (const name of numbered('s', 200, 1000)) shop.fill(name, 1);
+    t.strictSame(described(), first);
+    shop.fill('s0999', 10);
+    t.strictSame(described(), [...first.slice(0, -1), 's0999']);
+  },
+);
+
+t.test('failed values, workers and backlogs cannot displace each other entirely', async (t) => {
+  const shop = new Namespace(0);
+  for (const name of numbered('f', 0, 300)) shop.fill(`${name}/failed`, 1);
+  for (const name of numbered('w', 0, 300)) shop.lock('acquire', name, WORKER_ID);
+  for (const name of numbered('b', 0, 300)) shop.fill(name, 2);
+  t.strictSame(describerOf(shop)(), [
+    ...numbered('b', 0, 20),
+    ...numbered('f', 0, 160),
+    ...numbered('w', 0, 20),
+  ]);
 });
 
 t.test('a small namespace is finished before the next begins', async (t) => {

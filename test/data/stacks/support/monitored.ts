@@ -10,14 +10,14 @@ export function hang(): Promise<never> {
 }
 
 /** Returns the series of stacks as `labels: value`, such as `default logs waiting`, `default logs workers` and `default omitted`. */
-export function seriesOf(monitor: Pick<StackMonitor, 'survey'>): Record<string, number> {
+export function seriesOf(monitor: StackMonitor): Record<string, number> {
   const series: Record<string, number> = {};
   const gauge: MetricSink['gauge'] = (name, _help, values) => {
     const suffix = name.endsWith('_values') ? [] : [name.split('_').at(-1)];
     for (const [labels, value] of typeof values === 'number' ? [] : values)
       series[[...Object.values(labels), ...suffix].join(' ')] = value;
   };
-  describeStacks({ gauge } as MetricSink, monitor.survey());
+  describeStacks({ gauge } as MetricSink, monitor);
   return series;
 }
 
