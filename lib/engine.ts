@@ -33,6 +33,7 @@ export type {
   CollectionTypes,
   CombineOptions,
   CommandFunctions,
+  CommandErrorOptions,
   CommandMeta,
   EntryRange,
   MachineCore,

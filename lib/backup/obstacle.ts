@@ -1,13 +1,13 @@
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
 
-export type ObstacleReason = 'severalHistories' | 'severalBranches' | 'badObject' | 'noBase' | 'notEncrypted';
+export type ObstacleKind = 'severalHistories' | 'severalBranches' | 'badObject' | 'noBase' | 'notEncrypted';
 
-/** Why a backup cannot be restored. The way out differs between the command and a node, so each chooses it by `reason`. */
+/** Why a backup cannot be restored. The way out differs between the command and a node, so each chooses it by `kind`. */
 export class Obstacle extends CordwoodError {
-  readonly reason: ObstacleReason;
+  readonly kind: ObstacleKind;
 
-  constructor(code: ErrorCode, reason: ObstacleReason, message: string, options?: { cause: unknown }) {
+  constructor(code: ErrorCode, kind: ObstacleKind, message: string, options?: { cause: unknown }) {
     super(code, message, options);
-    this.reason = reason;
+    this.kind = kind;
   }
 }

@@ -58,8 +58,12 @@ export function isWorthWaiting(error: unknown): boolean {
 
 /** Returns the same error for another caller. It may be repeated if the original may. */
 export function copyOfError(error: CordwoodError): CordwoodError {
-  const { code, message, outcome, cause } = error;
-  const copy = new CordwoodError(code, message, cause === undefined ? { outcome } : { outcome, cause });
+  const { code, message, outcome, reason, cause } = error;
+  const copy = new CordwoodError(
+    code,
+    message,
+    cause === undefined ? { outcome, reason } : { outcome, reason, cause },
+  );
   if (passing.has(error)) passing.add(copy);
   if (ofRemovedNode.has(error)) ofRemovedNode.add(copy);
   return copy;

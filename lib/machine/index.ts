@@ -16,7 +16,7 @@ export type {
   StateMachine,
   TickMeta,
 } from './state-machine.ts';
-export { CommandError } from './faults/command-error.ts';
+export { CommandError, type CommandErrorOptions } from './faults/command-error.ts';
 export { collection, defineMachine } from './defined/define-machine.ts';
 export type { CollectionMachineDefinition } from './defined/collection-machine.ts';
 export type { Collection, EntryRange, ReadonlyCollection } from './defined/collection.ts';

@@ -5,7 +5,6 @@ import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
 import { ATTACH, PREFETCH, LOSS, TIMER_TRACE, type TimerTrace, TOPIC_OF } from '../abilities.ts';
 import type { LossHandling } from '../loss-handling.ts';
@@ -307,8 +306,11 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       if (isExhaustion(error)) throw blame(error, { machine: this, callback });
       noteMistake(this, callback, error, 'request');
       out.position = before;
-      writeText(out, CommandError.is(error) ? error.message : `The command failed: ${thrownText(error)}`);
-      return Status.badCommand;
+      return this.refuse(
+        out,
+        'command',
+        CommandError.is(error) ? error : { message: `The command failed: ${thrownText(error)}` },
+      );
     } finally {
       this.#access.mode = 'none';
       this.#access.onKey = null;
@@ -339,8 +341,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     } catch (error) {
       if (!CommandError.is(error))
         throw query === '' ? error : blame(error, { machine: this, callback: `queries.${query}` });
-      writeText(out, error.message);
-      return Status.badCommand;
+      return this.refuse(out, 'query', error);
     } finally {
       this.#access.mode = 'none';
       this.#access.onKey = null;

@@ -4,7 +4,6 @@ import { Status } from '../../../protocol/constants.ts';
 import { badArgument, CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { writeText } from '../../bytes/msgpack-in-place.ts';
 import {
   type ApplyMeta,
   type ChangeMeta,
@@ -131,7 +130,7 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
       // treated as an object.
       return result instanceof Promise ? synchronous('a machine', result) : result;
     };
-    return this.#answer(out, run, encodeResult);
+    return this.#answer(out, run, 'command');
   }
 
   query(
@@ -144,7 +143,7 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
     const facts = new QueryFacts(meta, this.inForce.version);
     const run = (): unknown =>
       synchronous('a machine', this.#definition.query(this.#state, readInput(bytes, start, end), facts));
-    return this.#answer(out, run, encodeAnswer);
+    return this.#answer(out, run, 'query');
   }
 
   snapshot(): SnapshotView {
@@ -232,16 +231,15 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
     return state;
   }
 
-  #answer(out: ByteWriter, run: () => unknown, encode: (answer: unknown) => Uint8Array): number {
+  #answer(out: ByteWriter, run: () => unknown, kind: 'command' | 'query'): number {
     let result: unknown;
     try {
       result = run();
     } catch (error) {
       if (!CommandError.is(error)) throw error;
-      writeText(out, error.message);
-      return Status.badCommand;
+      return this.refuse(out, kind, error);
     }
-    out.bytes(encode(result));
+    out.bytes(kind === 'command' ? encodeResult(result) : encodeAnswer(result));
     return Status.ok;
   }
 }

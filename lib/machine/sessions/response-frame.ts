@@ -9,6 +9,7 @@ import { frameEndInView, REQUEST_ID_AT } from '../../../protocol/client/write-fr
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { joinReason } from '../../../protocol/refusal-reason.ts';
 import { mix, unorderedChecksum } from '../../bytes/unordered-checksum.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import { awaitsDescriptor, type BadPage } from '../../bytes/paging/bad-pages.ts';
@@ -151,7 +152,7 @@ export function answerQuery(
   } catch (error) {
     noteMistake(machine, 'query', error, 'request');
     out.position = header + FRAME_HEADER_BYTES;
-    writeText(out, `The machine "${machine.name}" threw in query: ${thrownText(error)}`);
+    writeText(out, joinReason(`The machine "${machine.name}" threw in query: ${thrownText(error)}`));
     status = Status.badCommand;
   }
   if (out.position - header > MAX_QUERY_ANSWER_BYTES) {

@@ -5,6 +5,7 @@ import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeGeneral, decodeValue } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { MAX_RESPONSE_DEPTH } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { readPlain } from '../../../protocol/msgpack/plain-reader.ts';
+import { splitReason } from '../../../protocol/refusal-reason.ts';
 import { sentenceOf } from './refusals.ts';
 
 /* Decodes the answers of machines: results become values, and failures become errors. */
@@ -74,12 +75,15 @@ export function machineError(
   const code = errorCodeOfStatus(status);
   if (code === undefined)
     return new CordwoodError('PROTOCOL_ERROR', `the machine answered with status ${status}`);
-  return new CordwoodError(code, textOf(bytes, start, end) ?? defaultText(status, notFound));
+  const body = bodyOf(bytes, start, end);
+  const refusal = status === Status.badCommand && typeof body === 'string' ? splitReason(body) : undefined;
+  const message = sentenceOf(refusal?.message ?? body) ?? defaultText(status, notFound);
+  return new CordwoodError(code, message, { reason: refusal?.reason });
 }
 
-function textOf(bytes: Uint8Array, start: number, end: number): string | undefined {
+function bodyOf(bytes: Uint8Array, start: number, end: number): unknown {
   try {
-    return sentenceOf(decodeValue(bytes, start, end));
+    return decodeValue(bytes, start, end);
   } catch {
     return undefined;
   }

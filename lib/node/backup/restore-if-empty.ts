@@ -22,7 +22,7 @@ import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { CLAIM_POLL_MS, superseded } from './claim-keeper.ts';
 import { LAST_BASE_MS } from './history-writer.ts';
 import { beginningAt, firstConfig } from './restored-log.ts';
-import { Obstacle, type ObstacleReason } from '../../backup/obstacle.ts';
+import { Obstacle, type ObstacleKind } from '../../backup/obstacle.ts';
 
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
 const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
@@ -33,7 +33,7 @@ const STOP_PREDECESSOR =
 const BY_HAND =
   "create this node's data directory with cordwood restore --id, and start the node with the same settings";
 /** These errors speak of the command's options, which a node does not have. */
-const ADVICE: Readonly<Record<ObstacleReason, string>> = {
+const ADVICE: Readonly<Record<ObstacleKind, string>> = {
   severalHistories:
     'That option exists only for cordwood restore, not for a node: ' +
     'move the folders of the other histories out of the backup',
@@ -207,5 +207,5 @@ async function checkNeverShipped(repository: Repository): Promise<void> {
 
 function withAdvice(error: unknown): never {
   if (!(error instanceof Obstacle)) throw error;
-  throw new CordwoodError(error.code, `${error.message}. ${ADVICE[error.reason]}`, { cause: error });
+  throw new CordwoodError(error.code, `${error.message}. ${ADVICE[error.kind]}`, { cause: error });
 }
