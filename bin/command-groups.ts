@@ -21,6 +21,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'drop',
   ],
   [DATA]: [],
+  'Use a custom state machine': ['send', 'ask'],
   'Explore and monitor': ['nc', 'bench', 'status', 'log', 'members', 'explain', 'help'],
   'Maintain the cluster': ['member', 'transfer', 'activate', 'vacuum'],
   'Secure the cluster': ['token', 'cert', 'reload'],

@@ -61,10 +61,10 @@ Lines:
   add COUNTER [N]   value COUNTER
   enqueue QUEUE VALUE   take QUEUE   jobs QUEUE
   ack QUEUE ID TOKEN   back QUEUE ID TOKEN   fail QUEUE ID TOKEN [REASON]
-  send JSON   ask JSON
+  send NAME [JSON]   ask NAME [JSON]
   status   help   quit   exit
-send and ask pass a command or a query to a custom state machine. help COMMAND
-describes one command.
+send and ask call a custom state machine; their JSON needs no quotes around it.
+help COMMAND describes one command.
 Lists, and values that are not one line of text, are printed as JSON.
 A command that fails prints ERR CODE message; a value that begins like that is
 printed as a JSON string. Empty lines and lines that begin with # are skipped.

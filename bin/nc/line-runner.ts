@@ -4,13 +4,14 @@ import type { Writable } from 'node:stream';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { Stacks } from '../../lib/data/stacks/operations.ts';
 import { counted, nearName, oneLine } from '../../lib/util/text.ts';
-import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
+import { withReason } from '../../protocol/refusal-reason.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
 import type { Client } from '../../lib/client/client.ts';
-import { machineError } from '../../lib/machine/shared/answer-value.ts';
-import { isBinary, jsonOf } from '../../lib/operations/encoded-value.ts';
-import { malformed, type OperationRequest, parseJson } from '../../lib/operations/operation-request.ts';
+import { isBinary } from '../../lib/operations/encoded-value.ts';
+import { malformed, type OperationRequest } from '../../lib/operations/operation-request.ts';
+import { MACHINE_WORDS } from '../../lib/operations/machine-calls.ts';
+import { isJsonAlone } from '../../lib/operations/words.ts';
 import { wayOf } from '../../lib/operations/pipeline-way.ts';
 import {
   type OutcomeListener,
@@ -21,7 +22,6 @@ import {
 } from '../../lib/operations/run-operation.ts';
 import { IS_TIMEOUT_GIVEN } from '../../lib/operations/run-options.ts';
 import {
-  bytesOf,
   charsOf,
   headOf,
   type Keyword,
@@ -86,14 +86,8 @@ function operationLine(typed: Word, number: number, request: OperationRequest): 
   return { typed, number, way, request, run: undefined, isCancellable, reply: null, taken: undefined };
 }
 
-function otherLine(
-  typed: Word,
-  number: number,
-  run: Line['run'],
-  way?: Line['way'],
-  isCancellable = false,
-): Line {
-  return { typed, number, way, request: undefined, run, isCancellable, reply: null, taken: undefined };
+function otherLine(typed: Word, number: number, run: Line['run'], way?: Line['way']): Line {
+  return { typed, number, way, request: undefined, run, isCancellable: false, reply: null, taken: undefined };
 }
 
 /**
@@ -350,8 +344,17 @@ export class LineRunner {
     if (hasReturn && LOST_LINE.test(chars))
       throw malformed("the lines end with carriage returns only: convert them, with tr '\\r' '\\n'");
     if (word.startsWith('#')) return null;
-    if (word === 'send' || word === 'ask') return this.#machineLine(line, number, first);
     const isShell = this.#options.shell === true;
+    const ofMachine = word === 'send' || word === 'ask' ? MACHINE_WORDS.find([word]) : undefined;
+    if (ofMachine !== undefined) {
+      // JSON without a name needs no quotes around it, even with --shell.
+      const isSplit = isShell && !isJsonAlone(ofMachine, chars.slice(first.end));
+      return operationLine(
+        line,
+        number,
+        (isSplit ? MACHINE_WORDS.parseShellLine(line) : MACHINE_WORDS.parseLine(line, first))!,
+      );
+    }
     const request = isShell ? VOCABULARY.parseShellLine(line) : VOCABULARY.parseLine(line, first);
     if (request === undefined) return this.#toolLine(line, number, first);
     const flag = isShell ? undefined : VOCABULARY.optionInValue(chars);
@@ -446,23 +449,12 @@ export class LineRunner {
     return this.#awaitsInput && !this.#hasStartedAll && this.#order.isLast(take);
   }
 
-  /** The rest of the line is JSON, which the machine receives as it would from `client.send` or `client.ask`. */
-  #machineLine(line: Word, number: number, { word, end }: Keyword): Line {
-    const request = parseJson(bytesOf(line).subarray(end), `the argument of ${word}`);
-    const run: Line['run'] = async (options) => {
-      const { status, body } = await this.#client[word === 'send' ? 'command' : 'query'](request, options);
-      if (status !== Status.ok) throw machineError(status, body, 0, body.length);
-      const result = body.length === 0 ? 'null' : jsonOf(body);
-      return this.#options.json === true ? `{"result":${result}}` : result;
-    };
-    return otherLine(line, number, run, word === 'send' ? 'write' : 'read', word === 'ask');
-  }
-
   #failure(error: unknown, number: number, hint: string): string {
     const { exitCode } = describeFailure(error);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
     const message = oneLine(messageOf(error)) + hint;
+    const reason = CordwoodError.is(error) ? error.reason : undefined;
     // "There is no such stack" and "another holds the lock" are ordinary answers, unless the script asks otherwise.
     if (exitCode !== ExitCode.negative || this.#options.strict === true) {
       this.exitCode = Math.max(this.exitCode, exitCode);
@@ -470,8 +462,8 @@ export class LineRunner {
       if (number < (this.#firstFailure?.number ?? Infinity))
         this.#firstFailure = { number, text: `${code} ${message}` };
     }
-    if (this.#options.json === true) return JSON.stringify({ error: { code, message, outcome } });
-    return `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}`;
+    if (this.#options.json === true) return JSON.stringify({ error: { code, message, outcome, reason } });
+    return `ERR ${code} ${withReason({ message, reason: reason && oneLine(reason) })}${outcome === 'unknown' ? ' (outcome unknown)' : ''}`;
   }
 }
 

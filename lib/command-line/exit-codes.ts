@@ -2,6 +2,7 @@ import { PATH_FAULTS } from '../log/disk/disk-error.ts';
 import { removedDirectory } from '../log/working-directory.ts';
 import { oneLine } from '../util/text.ts';
 import { CordwoodError, type ErrorCode, messageOf, type Outcome } from '../../protocol/errors.ts';
+import { withReason } from '../../protocol/refusal-reason.ts';
 import { ownCommand, withOwnCommand } from './own-command.ts';
 
 /** The meaning of the command's exit status. Scripts rely on these numbers, so they do not change. */
@@ -71,12 +72,12 @@ export function describeFailure(error: unknown): { line: string; exitCode: ExitC
     const message = messageOf(error);
     return { line: `cordwood: ${oneLine(message)}`, exitCode: ExitCode.failed };
   }
-  const { code, message, outcome } = known;
+  const { code, message, outcome, reason } = known;
   const advice =
     code === 'CONNECTION_LOST' && NOTHING_LISTENS.test(message)
       ? `; start a cluster with "${ownCommand()} local up", or name a running node with --addr`
       : '';
-  const line = `cordwood: ${code} ${oneLine(withOwnOptions(withOwnCommand(message), code))}${advice} (${outcome})`;
+  const line = `cordwood: ${code} ${oneLine(withReason({ reason, message: withOwnOptions(withOwnCommand(message), code) }))}${advice} (${outcome})`;
   if (outcome === 'unknown') return { line, exitCode: ExitCode.unknown };
   return { line, exitCode: EXIT_CODES.get(code) ?? ExitCode.notApplied };
 }

@@ -215,7 +215,7 @@ export function parseField(field: Field, text: string, what: string): unknown {
       return name === undefined ? refuse('NAME:TOKEN') : { name, token: Number(token) };
     }
     case 'value':
-      return textValue(text);
+      return field.isJson === true ? parseJson(Buffer.from(text), what) : textValue(text);
     case 'values': {
       const values = parseJson(Buffer.from(text), what);
       return text.trimStart().startsWith('[') ? values : refuse('a list in JSON');

@@ -59,6 +59,11 @@ export interface FieldDetails {
   readonly needsAbove?: readonly { readonly above: number; readonly anyOf: readonly string[] }[] | undefined;
   /** @internal A `data` field with a list of steps. From JSON, its `run` gets them encoded: see `encoded-steps.ts`. */
   readonly holdsSteps?: boolean | undefined;
+  /**
+   * @internal A `value` that is always given as JSON, and never as plain text. If it follows a name and JSON stands alone, the
+   * name is left out.
+   */
+  readonly isJson?: boolean | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;
   /** The level that added the field to the end of an operation that was there before. */

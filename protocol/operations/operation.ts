@@ -1,3 +1,4 @@
+import type { ByteWriter } from '../byte-writer.ts';
 import { type Field, fieldsOf, type Shape } from './fields.ts';
 
 /*
@@ -106,6 +107,13 @@ export interface Declaration extends View {
    * does so before it returns. Pipelines then need not wait for its result.
    */
   readonly sendsAtOnce?: boolean | undefined;
+  /** @internal For a request to any machine, in place of `op` and `sends`: writes it, and reads a copy of an answer that is `ok`. */
+  readonly wire?:
+    | {
+        readonly write: (out: ByteWriter, fields: Fields) => void;
+        readonly read: (answer: Uint8Array) => Result;
+      }
+    | undefined;
   /** The result of `run`, if it has other fields than `answers`. */
   readonly yields?: Shape | undefined;
 
@@ -114,8 +122,8 @@ export interface Declaration extends View {
    * with `?count`, for requests that have this parameter, or with `:action=ack`, for those that have this segment.
    */
   readonly http?: string | readonly string[] | undefined;
-  /** The body may be the value itself; with `typed`, only if its content type says so. */
-  readonly wholeBody?: 'any' | 'typed' | undefined;
+  /** The body may be the value itself; with `typed`, only if its content type says so. With `json`, it always is, as JSON. */
+  readonly wholeBody?: 'any' | 'typed' | 'json' | undefined;
   /** The status of a conflict, if it is not 412. */
   readonly conflictStatus?: 409 | undefined;
   /** Its words and arguments, at the command line, in `nc` and in RESP: `counter add <name> [by]`. Other fields are options. */

@@ -5,9 +5,14 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { format } from 'oxfmt';
 import t from '../support/tap.ts';
-import { TABLES } from '../../lib/built-in/tables.ts';
 import { root } from '../support/root.ts';
-import { type Description, manualOf, withDerived, pathWordOf } from './support/derived-http.ts';
+import {
+  type Description,
+  manualOf,
+  SERVED_TABLES,
+  withDerived,
+  pathWordOf,
+} from './support/derived-http.ts';
 import { readDocument } from './support/fences.ts';
 
 const updates = process.env['UPDATE_DOCS'] === '1';
@@ -25,7 +30,7 @@ t.test('openapi.json describes the operations of the tables', async (t) => {
 t.test('http.md lists the requests of each table', async (t) => {
   const before = readDocument('docs/http.md');
   let now = before;
-  for (const table of TABLES) {
+  for (const table of SERVED_TABLES) {
     const rows = `(?:\\| \`\\w+ /v1/${pathWordOf(table)}\\b.*\\n)+`;
     const old = new RegExp(`\\| request \\| answer \\|\\n\\|---\\|---\\|\\n${rows}`);
     t.match(before, old, table.keeps);

@@ -1,7 +1,7 @@
 import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { ServerState } from '../connections/server-state.ts';
-import { dataRoutes, type HttpExtension, isServed } from '../routes/data-routes.ts';
+import { dataRoutes, type HttpExtension, isServed, machineRoutes } from '../routes/data-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
 import type { PageFile } from '../ui/page-files.ts';
 import { pageFileRoutes } from '../ui/page-routes.ts';
@@ -47,7 +47,7 @@ export class HttpGateway {
     const overview =
       node.telemetry === undefined ? null : new OverviewFeed(node, node.telemetry, server.clients);
     const machine = holdingsOf(node);
-    const data = dataRoutes(machine, extensions);
+    const data = [...dataRoutes(machine, extensions), ...machineRoutes()];
     const served = server.dataTypes.filter((type) => isServed(machine, type));
     const policy = defencePolicy(options.listen.host, options.allowedHosts);
     const sessions = sessionRoutes(

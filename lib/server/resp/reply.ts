@@ -13,6 +13,7 @@ import {
   writeList,
 } from '../../operations/encoded-list.ts';
 import { contentStart, valueBytes } from '../../operations/encoded-value.ts';
+import { withReason } from '../../../protocol/refusal-reason.ts';
 import { forRemoteCaller } from '../../util/remote-error.ts';
 import { largeValueSteps, listSteps, weightOf } from '../conversions/conversion-steps.ts';
 import type { Steps } from '../conversions/conversions.ts';
@@ -70,10 +71,15 @@ const NO_VALUE = { 2: new Line('$-1'), 3: new Line('_') };
 /** Clients know these words, and stop connecting again when they see them. */
 const REDIS_WORDS: Readonly<Record<string, string>> = { UNAUTHENTICATED: 'NOAUTH', UNAUTHORIZED: 'NOPERM' };
 
-/** Returns `-CODE message (outcome)`. */
-export function errorLine(error: { code: string; message: string; outcome?: Outcome }): Line {
-  const { code, message, outcome = 'not_applied' } = error;
-  return new Line(`-${REDIS_WORDS[code] ?? code} ${message} (${outcome})`);
+/** Returns `-CODE message (outcome)`, with `[reason]` before the message if there is one. */
+export function errorLine(error: {
+  code: string;
+  message: string;
+  outcome?: Outcome;
+  reason?: string;
+}): Line {
+  const { code, outcome = 'not_applied' } = error;
+  return new Line(`-${REDIS_WORDS[code] ?? code} ${withReason(error)} (${outcome})`);
 }
 
 /** Like `errorLine`, for whatever was thrown. */

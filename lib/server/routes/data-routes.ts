@@ -2,6 +2,7 @@ import type { Client } from '../../client/client.ts';
 import { type Holdings, holds } from '../../machine/holdings.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
+import { MachineCalls } from '../../operations/machine-calls.ts';
 import { errorReply } from './http-reply.ts';
 import type { Route } from './http-routes.ts';
 import { operationRoutes } from './operation-routes.ts';
@@ -32,7 +33,12 @@ export function dataRoutes(machine: Holdings, extensions: ReadonlyMap<DataType, 
     if (isServed(machine, type)) return routes.map((route): Route => ({ ...route, reaches: 'data' }));
     const why =
       `this node runs the machine "${machine.name}", which does not serve the HTTP routes ` +
-      `for ${type.name}: use a Cordwood client to send commands to that state machine`;
+      `for ${type.name}: use POST /v1/machine/send/NAME and /v1/machine/ask/NAME for that state machine`;
     return routes.map((route) => ({ ...route, handle: () => errorReply(400, 'UNSUPPORTED', why) }));
   });
+}
+
+/** Returns the routes for the commands and queries of a custom state machine. */
+export function machineRoutes(): Route[] {
+  return operationRoutes(MachineCalls).map((route) => ({ ...route, reaches: 'data' }));
 }

@@ -134,6 +134,11 @@ export function textOf(value: unknown, what: string): string {
 
 const NOT_STORABLE = 'not a value that can be stored: ';
 
+/** Returns the encoded value of a body that is any JSON. */
+export async function jsonValueOf(body: Uint8Array): Promise<Uint8Array> {
+  return (await parse(body, Limits.maxValueDepth, () => 'this request takes its input as JSON')).bytes;
+}
+
 async function parse(body: Uint8Array, maxDepth: number, taken: () => string): Promise<ReadJson> {
   try {
     const encoding = markedEncoding(body) ?? 'utf-8';

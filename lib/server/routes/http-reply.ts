@@ -82,8 +82,9 @@ export function errorReply(
   message: string,
   headers?: Reply['headers'],
   outcome: Outcome = 'not_applied',
+  reason?: string,
 ): Reply {
-  return jsonReply(status, { error: { code, message, outcome } }, headers);
+  return jsonReply(status, { error: { code, message, outcome, reason } }, headers);
 }
 
 /** Thrown for a request whose reply is known, if the error code alone would lead to another status. */
@@ -139,10 +140,17 @@ export function failureReply(error: unknown): Reply {
       undefined,
       'unknown',
     );
-  const { code, message, outcome } = forRemoteCaller(error);
+  const { code, message, outcome, reason } = forRemoteCaller(error);
   // All other errors happened on the way to the cluster: the client can try again, at this node or another.
   const status = outcome === 'unknown' ? 504 : (STATUS_OF_CODE[code] ?? 503);
-  return errorReply(status, code, message, status === 503 || status === 429 ? RETRY : undefined, outcome);
+  return errorReply(
+    status,
+    code,
+    message,
+    status === 503 || status === 429 ? RETRY : undefined,
+    outcome,
+    reason,
+  );
 }
 
 /** The header of a refusal that may end soon. */

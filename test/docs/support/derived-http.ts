@@ -14,10 +14,14 @@ import { Maps } from '../../../lib/data/maps/operations.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { TABLES } from '../../../lib/built-in/tables.ts';
+import { MachineCalls } from '../../../lib/operations/machine-calls.ts';
 
 /* What docs/openapi.json and the tables of docs/http.md say about data follows from the tables of operations. */
 
 type Json = Record<string, unknown>;
+
+/** All tables that have routes. */
+export const SERVED_TABLES: readonly Table[] = [...TABLES, MachineCalls.send.table];
 
 interface Served {
   readonly operation: Operation;
@@ -124,7 +128,7 @@ function unique<T>(all: readonly T[]): T[] {
 function parametersOf(served: readonly Served[], isInAddress: boolean): Json[] {
   const fields = new Map(served.flatMap(requestFields).map((field) => [jsonName(field), field]));
   const own = [...(isInAddress ? fields : [])].flatMap(([name, field]): Json[] => {
-    if (name === 'value') return [];
+    if (field.name === 'value') return [];
     if (PAGE_PARAMETERS.includes(name) && (name !== 'prefix' || field.min === 0))
       return [ref('parameters', name)];
     const schema = field.type === 'lock' ? { type: 'string' } : schemaOf(field, true);
@@ -150,6 +154,10 @@ function parametersOf(served: readonly Served[], isInAddress: boolean): Json[] {
 function bodyOf(served: readonly Served[]): Json | undefined {
   const fields = served.flatMap(requestFields);
   if (fields.length === 0) return undefined;
+  if (served[0]!.operation.wholeBody === 'json') {
+    const { isOptional } = fields.find(({ name }) => name === 'value')!;
+    return { required: isOptional !== true, content: { 'application/json': { schema: {} } } };
+  }
   const isNeeded = (field: Field): boolean =>
     field.isOptional !== true &&
     served.every((one) => requestFields(one).some((other) => jsonName(other) === jsonName(field))) &&
@@ -206,7 +214,7 @@ function responsesOf(served: readonly Served[]): Json {
     404: (some(({ notFound }) => notFound) || isQueue) && 'NotFound',
     409: isWrite && 'Limit',
     412: mayConflict && conflictStatus === undefined && 'Changed',
-    413: isWrite && 'TooLarge',
+    413: (isWrite || some(({ wholeBody }) => wholeBody)) && 'TooLarge',
     415: isWrite && 'WrongType',
     422: isWrite && 'KeyReused',
     429: 'Busy',
@@ -288,7 +296,7 @@ function describe(route: string, served: readonly Served[], before: Json | undef
 /** Returns the paths of an OpenAPI description with those of the tables written again. */
 function withDerivedPaths(paths: Readonly<Record<string, Json>>): Record<string, Json> {
   const derived: Record<string, Json> = {};
-  for (const [route, served] of TABLES.flatMap((table) => [...routesOf(table)])) {
+  for (const [route, served] of SERVED_TABLES.flatMap((table) => [...routesOf(table)])) {
     const [method, path] = route.toLowerCase().split(' ') as [string, string];
     const { operation, address } = served[0]!;
     const parameters = [...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => {
@@ -304,7 +312,7 @@ function withDerivedPaths(paths: Readonly<Record<string, Json>>): Record<string,
     derived[path][method] = describe(route, served, paths[path]?.[method] as Json | undefined);
   }
   const isKept = ([path]: [string, Json]): boolean =>
-    !/^\/v1\/(stacks|maps|locks|counters|queues|merged|transactions|workflows)\b/.test(path);
+    !/^\/v1\/(stacks|maps|locks|counters|queues|merged|transactions|workflows|machine)\b/.test(path);
   return { ...Object.fromEntries(Object.entries(paths).filter(isKept)), ...derived };
 }
 
