@@ -1,14 +1,17 @@
-import zlib from 'node:zlib';
+import type zlib from 'node:zlib';
 import { nodeProblem } from './supported-node.ts';
 
 const problem = nodeProblem(process.versions.node);
 if (problem !== null) throw new Error(problem);
 
+let crcOfZlib: typeof zlib.crc32 | undefined;
+
 /**
  * Import `crc32` from here. If it were imported by name from `node:zlib`, an old version of Node would only report a
- * missing export.
+ * missing export, and most clients would load that module in vain.
  */
-export const crc32: typeof zlib.crc32 = zlib.crc32;
+export const crc32: typeof zlib.crc32 = (data, previous) =>
+  (crcOfZlib ??= process.getBuiltinModule('node:zlib').crc32)(data, previous);
 
 /** Up to this size, a loop is faster than a call into zlib (measured: the call costs 160 ns and more). */
 const LOOP_CRC_BYTES = 256;

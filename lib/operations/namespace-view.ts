@@ -18,14 +18,13 @@ import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { dropsNamespace, isAboutNamespaces } from '../bytes/namespace-reader.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
-import { type CacheLimit, judge, judgeCacheWrite, type Shortage } from '../node/shortage/policy.ts';
-import { quotaCacheLimit, quotaShortage } from '../node/shortage/shortages.ts';
 import { givenOf } from '../util/check-options.ts';
 import type { Permissions } from './permissions.ts';
+import type { QuotaState } from './quota.ts';
 import { READ_ONLY } from './roles.ts';
 import type { Scope } from './scope.ts';
 import { SessionOwners } from './session-owners.ts';
-import { nestedIn } from '../machine/questions.ts';
+import { nestedIn } from '../machine/nested.ts';
 
 /** Why a request does not reach the node. It is certainly not executed. */
 export interface Refusal extends ErrorBody {
@@ -34,11 +33,6 @@ export interface Refusal extends ErrorBody {
 
 /** Called for each refused frame, and for each accepted write. The bytes are as the caller has sent them. */
 export type ViewObserver = (bytes: Uint8Array, start: number, end: number, refusal: Refusal | null) => void;
-
-interface QuotaState {
-  readonly full: Shortage | null;
-  readonly cacheLimit: CacheLimit;
-}
 
 const OTHER_SESSION: Refusal = {
   status: Status.sessionExpired,
@@ -170,14 +164,10 @@ export class NamespaceView {
   }
 
   #quota(): QuotaState | null {
-    const { maxBytes, namespace } = this.scope;
-    const machine = maxBytes === Infinity ? undefined : this.#node.replica?.machine;
-    return machine === undefined
-      ? null
-      : {
-          full: quotaShortage(machine, namespace, maxBytes),
-          cacheLimit: quotaCacheLimit(machine, namespace, maxBytes),
-        };
+    const { quota, namespace } = this.scope;
+    if (quota === undefined) return null;
+    const machine = this.#node.replica?.machine;
+    return machine === undefined ? null : quota.stateOf(machine, namespace);
   }
 
   /** Adds the write frame `bytes[at, end)` to `out`, unless it is refused. */
@@ -213,8 +203,7 @@ export class NamespaceView {
     const wrapped = out.position;
     this.#wrap(bytes, command, end, out);
     endFrame(out, frame);
-    if (quota === null || out.position <= quota.cacheLimit.roomBytes) return null;
-    const { full, cacheLimit } = quota;
+    if (quota === null || out.position <= quota.roomBytes) return null;
     const replica = this.#node.replica!;
     // A repeat only fetches its first answer.
     if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return null;
@@ -226,8 +215,7 @@ export class NamespaceView {
       isGiveBack: false,
       inFlightBytes: frame,
     };
-    const ofQuota =
-      (full && judge(full, replica.machine, write)) ?? judgeCacheWrite(cacheLimit, replica.machine, write);
+    const ofQuota = quota.refusalOf(write);
     if (ofQuota !== null) out.position = frame;
     return ofQuota;
   }

@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import { DEFAULT_NAMESPACE, namespacePrefix } from '../../protocol/namespaces.ts';
 import type { Permissions } from './permissions.ts';
+import type { Quota } from './quota.ts';
 
 export interface ScopeOptions {
   readonly namespace: string;
   /** The user that is confined to the namespace; absent for a caller who has chosen it, and could choose any other. */
   readonly user?: string | undefined;
   readonly permissions?: Permissions | undefined;
-  /** From this size of its data on, the namespace takes only commands that make room. */
-  readonly maxBytes?: number | undefined;
+  readonly quota?: Quota | undefined;
   /** Whether a caller who is not confined may drop namespaces. Default true. */
   readonly mayDrop?: boolean;
   /** For commands of the server itself, whose idempotency keys are random and may carry a mark. */
@@ -23,7 +23,7 @@ export class Scope {
   readonly namespace: string;
   readonly user: string | undefined;
   readonly permissions: Permissions | undefined;
-  readonly maxBytes: number;
+  readonly quota: Quota | undefined;
   readonly mayDrop: boolean;
   /** What comes before each command and query. */
   readonly prefix: Uint8Array;
@@ -32,18 +32,11 @@ export class Scope {
   readonly #keepsKeys: boolean;
   readonly #keySpace: string;
 
-  constructor({
-    namespace,
-    user,
-    permissions,
-    maxBytes = Infinity,
-    mayDrop = true,
-    keepsKeys = false,
-  }: ScopeOptions) {
+  constructor({ namespace, user, permissions, quota, mayDrop = true, keepsKeys = false }: ScopeOptions) {
     this.namespace = namespace;
     this.user = user;
     this.permissions = permissions;
-    this.maxBytes = maxBytes;
+    this.quota = quota;
     this.mayDrop = mayDrop;
     this.prefix = namespacePrefix(namespace);
     this.sessionTag = digest(`${namespace}/${user}`, '').subarray(0, 16);

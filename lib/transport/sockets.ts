@@ -1,4 +1,3 @@
-import dns from 'node:dns';
 import { once } from 'node:events';
 import { connect, createServer, isIP, type LookupFunction, type Server, Socket } from 'node:net';
 import { connect as connectSecurely, type SecureContext, type TLSSocket } from 'node:tls';
@@ -58,6 +57,8 @@ function lookupOption({ lastIps = [], onLookedUp }: Destination): { lookup?: Loo
   if (lastIps.length === 0 && onLookedUp === undefined) return {};
   return {
     lookup(host, options, callback) {
+      // A connection to an IP address need not load this module.
+      const dns = process.getBuiltinModule('node:dns');
       if (lastIps.length === 0) {
         dns.lookup(host, options, (...result) => {
           onLookedUp?.();

@@ -1,5 +1,5 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
-import { nestedIn } from '../../machine/questions.ts';
+import { nestedIn } from '../../machine/nested.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { NodeMetrics } from '../../node/status/status.ts';
 import type { MetricSink, Values } from '../../operations/metric-sink.ts';

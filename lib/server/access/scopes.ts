@@ -9,11 +9,12 @@ import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import type { Grant } from '../../operations/grants.ts';
 import { Permissions } from '../../operations/permissions.ts';
+import { Quota } from '../../operations/quota.ts';
 import { Scope } from '../../operations/scope.ts';
 import type { Finding } from '../../util/finding.ts';
 import { type Caller, mayDo } from './caller.ts';
 import { everybody, type Identities, isConfinedInVain } from './identities.ts';
-import { nestedIn } from '../../machine/questions.ts';
+import { nestedIn } from '../../machine/nested.ts';
 import { sizeOf } from '../../machine/faults/callback-faults.ts';
 
 /** Callers who may choose can name any number of namespaces. */
@@ -62,7 +63,9 @@ export class Scopes {
     const user = own === undefined ? undefined : caller!.name;
     return this.#kept(user === undefined ? `${mayDrop ? '' : '!'}${namespace}` : `/${user}`, () => {
       const permissions = caller?.only && this.#permissionsOf(caller);
-      return new Scope({ namespace, user, permissions, maxBytes: quotas.get(namespace), mayDrop });
+      const maxBytes = quotas.get(namespace);
+      const quota = maxBytes === undefined ? undefined : new Quota(maxBytes);
+      return new Scope({ namespace, user, permissions, quota, mayDrop });
     });
   }
 

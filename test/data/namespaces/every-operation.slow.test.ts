@@ -6,7 +6,7 @@ import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
 import { Client, CordwoodError } from '../../../lib/client/index.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
-import { nestedIn } from '../../../lib/machine/questions.ts';
+import { nestedIn } from '../../../lib/machine/nested.ts';
 import { hashSnapshot } from '../../../lib/machine/index.ts';
 import { dataTypeOf } from '../../../lib/operations/data-type.ts';
 import { parseField, requestOf } from '../../../lib/operations/operation-request.ts';

@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { nodeWithin } from '../../../lib/operations/namespace-view.ts';
+import { Quota } from '../../../lib/operations/quota.ts';
 import { Scope } from '../../../lib/operations/scope.ts';
 import { below, pick } from '../../../lib/testing/scenario.ts';
 import { ask } from '../../server/support/http.ts';
@@ -152,7 +153,7 @@ t.test('a transaction reads from its view, and runs again if a deep value has ch
 });
 
 t.test('over its quota, a history stays usable, and a trim makes room', async (t) => {
-  const limited = Client.local(nodeWithin(node, new Scope({ namespace: 'small', maxBytes: 50_000 })));
+  const limited = Client.local(nodeWithin(node, new Scope({ namespace: 'small', quota: new Quota(50_000) })));
   const [stack, value] = [limited.stack('s'), 'x'.repeat(500)];
   await stack.pushMany(upTo(101).map(() => value));
   await t.rejects(stack.push(value), { code: 'MEMORY_FULL' });

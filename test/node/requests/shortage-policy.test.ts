@@ -10,6 +10,7 @@ import { spaceUseOf } from '../../../lib/machine/questions.ts';
 import { judge, type Shortage } from '../../../lib/node/shortage/policy.ts';
 import { Reserve, RESERVE_BYTES } from '../../../lib/node/shortage/reserve.ts';
 import { nodeWithin } from '../../../lib/operations/namespace-view.ts';
+import { Quota } from '../../../lib/operations/quota.ts';
 import { Scope } from '../../../lib/operations/scope.ts';
 import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
 import { CLASSIFY, type SpaceUse } from '../../../lib/machine/abilities.ts';
@@ -37,9 +38,9 @@ for (const [kind, refusal] of Object.entries(KINDS))
     const options = { ramOf: () => ram, machineOf: builtInMachine, electionTimeoutMs: 600_000 };
     const cluster = await NodeCluster.start(t, 1, options);
     const node = await cluster.leader();
-    const clientOf = (maxBytes?: number): Client =>
-      Client.local(nodeWithin(node, new Scope({ namespace: 'shop', maxBytes })));
-    const [before, client] = [clientOf(), clientOf(kind === 'quota' ? 100 : undefined)];
+    const clientOf = (quota?: Quota): Client =>
+      Client.local(nodeWithin(node, new Scope({ namespace: 'shop', quota })));
+    const [before, client] = [clientOf(), clientOf(kind === 'quota' ? new Quota(100) : undefined)];
     await before.queue('q').pushMany([text(500), text(500), text(500), text(500)]);
     await before.queue('q').schedule('old', { everyMs: 3_600_000 }, null);
     const keyed = await before.queue('keyed').push(text(200), { key: 'k' });
@@ -143,7 +144,7 @@ t.test('transactions that only seem to free space are stopped', async (t) => {
   ).leader();
   const value = text(1 << 20);
   await Client.local(node).map('m').put('original', value);
-  const client = Client.local(nodeWithin(node, new Scope({ namespace: 'default', maxBytes: 100 })));
+  const client = Client.local(nodeWithin(node, new Scope({ namespace: 'default', quota: new Quota(100) })));
   let passed = 0;
   const copy = async (): Promise<void> => {
     for (; passed < 20; passed++)

@@ -9,7 +9,7 @@ import { NamespaceOp } from '../../../../lib/data/namespaces/operations.ts';
 import { NamespacePart } from '../../../../lib/data/namespaces/state/namespace-part.ts';
 import { QueueOp } from '../../../../lib/data/queues/operations.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';
-import { nestedIn } from '../../../../lib/machine/questions.ts';
+import { nestedIn } from '../../../../lib/machine/nested.ts';
 import { combine } from '../../../../lib/machine/combined/combine.ts';
 import { hashSnapshot } from '../../../../lib/machine/index.ts';
 import { askMachine, type StateMachine } from '../../../../lib/machine/state-machine.ts';
