@@ -33,8 +33,6 @@ export interface Target {
   readonly cluster?: string | undefined;
   /** Begin with the newest base, also if it has gaps that an older one has not; and take an older journal for a missing one. */
   readonly acceptsGaps?: boolean | undefined;
-  /** The caller is a node, which cannot ask, so a history gives way to any that has outlived it by `ENDED_AFTER_MS`, also one that began empty. */
-  readonly isUnattended?: boolean | undefined;
   /** The caller reads no journal, so it may be missing. */
   readonly skipsJournal?: boolean | undefined;
 }
@@ -98,7 +96,7 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
  */
 export function chooseHistory(
   extents: readonly Extent[],
-  { wallMs, timeMs = wallMs ?? Infinity, index, history: wanted, cluster, isUnattended }: Target,
+  { wallMs, timeMs = wallMs ?? Infinity, index, history: wanted, cluster }: Target,
   shown: string,
 ): { chosen: Extent; passedOver: Extent[]; outlived: Extent[] } {
   if (extents.length === 0) throw new CordwoodError('NOT_FOUND', `${shown} holds no complete backup`);
@@ -124,12 +122,10 @@ export function chooseHistory(
   const current = rivals.filter(
     (one) => index !== undefined || !rivals.some((other) => ends(other, one, timeMs)),
   );
-  const yields = (one: Extent): boolean =>
-    isUnattended === true && index === undefined && current.some((other) => outlives(other, one, timeMs));
   // Names begin with the time of a clock, which may have been wrong. A record says which line was there first.
   const cameLater = (one: Extent): number =>
     Number(current.some((other) => originIn(one, other)?.relation === Relation.lacks));
-  const left = current.filter((one) => !yields(one)).sort((a, b) => cameLater(a) - cameLater(b));
+  const left = current.toSorted((a, b) => cameLater(a) - cameLater(b));
   const outlived = rivals.filter(
     (one) => !left.includes(one) && !rivals.some((other) => succeeds(other, one)),
   );
@@ -156,6 +152,19 @@ export function chooseHistory(
     );
   }
   return { chosen, passedOver, outlived };
+}
+
+/** Asks for a choice if another history could be meant. */
+export function checkOthers(
+  {
+    extent,
+    outlived,
+    passedOver,
+  }: { extent: Extent; outlived: readonly Extent[]; passedOver: readonly Extent[] },
+  shown: string,
+): void {
+  const others = [...passedOver, ...outlived];
+  if (others.length > 0) throw severalHistories(shown, [extent, ...others]);
 }
 
 export function severalHistories(shown: string, extents: readonly Extent[]): CordwoodError {
@@ -216,13 +225,6 @@ function outlives(other: Extent, one: Extent, timeMs: number): boolean {
   // A clock that was days ahead must not let a history outlive one that began after its last upload.
   if (other.seenMs <= (originIn(one, other)?.seenMs ?? 0)) return false;
   return Math.min(other.toMs, timeMs) > one.seenMs + ENDED_AFTER_MS;
-}
-
-export function outlivedText({ name }: History, outlived: readonly Extent[]): string {
-  return (
-    `using the history ${name}, only because it continued for days after ` +
-    `the others ended. It may lack data from: ${listText(outlived)}`
-  );
 }
 
 export function listText(extents: readonly Extent[]): string {

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import t from '../support/tap.ts';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
-import { listExtents } from '../../lib/backup/choose-history.ts';
+import { checkOthers, listExtents } from '../../lib/backup/choose-history.ts';
 import { Envelope } from '../../lib/backup/envelope.ts';
 import { PART_BYTES, partsOfJournal, readBase, writeBase } from '../../lib/backup/images.ts';
 import {
@@ -18,7 +18,6 @@ import {
 } from '../../lib/backup/object-names.ts';
 import { drain, Repository } from '../../lib/backup/repository.ts';
 import { findRestorePoint, lineageOf } from '../../lib/backup/restore-point.ts';
-import { checkOthers } from '../../lib/restore/source/backup-source.ts';
 import { deleteExpired } from '../../lib/backup/retention.ts';
 import { Problems, surveyHistory } from '../../lib/backup/survey.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
@@ -271,29 +270,24 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
     history: real.history,
     passedOver: [{ history: empty.history }],
   });
-  t.match(await findRestorePoint(repository, { isUnattended: true }), {
-    history: empty.history,
-    outlived: [{ history: real.history }],
-  });
   const latest = await findRestorePoint(repository, {});
   t.throws(() => checkOthers(latest, 'backup'), { code: 'CONFLICT', message: /Choose with --history/ });
   const restored = await begin(-3, real, 52);
-  for (const isUnattended of [false, true])
-    t.match(await findRestorePoint(repository, { isUnattended }), {
-      history: restored.history,
-      passedOver: { length: 0 },
-      outlived: { length: 0 },
-    });
+  t.match(await findRestorePoint(repository, {}), {
+    history: restored.history,
+    passedOver: { length: 0 },
+    outlived: { length: 0 },
+  });
   const early = await begin(-4, null, 2);
   t.match(
-    await findRestorePoint(repository, { isUnattended: true }),
+    await findRestorePoint(repository, {}),
     { history: restored.history, passedOver: [{ history: early.history }] },
     'an empty cluster whose clock is behind has not begun first',
   );
   await writeSign(repository, restored.history, { timeMs: START_MS - 3 * DAY_MS + 60_000, rests: 1 });
   await begin(-3.5, restored, 53);
   await t.rejects(
-    findRestorePoint(repository, { isUnattended: true }),
+    findRestorePoint(repository, {}),
     { code: 'CONFLICT' },
     'nor does such a clock let a silent history pass over its descendant',
   );

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { chooseHistory, listExtents, outlivedText, severalHistories } from '../../backup/choose-history.ts';
+import { checkOthers, chooseHistory, listExtents } from '../../backup/choose-history.ts';
 import { type Claim, Claims } from '../../backup/claims.ts';
 import { listHistories, Pieces } from '../../backup/object-names.ts';
 import { Repository } from '../../backup/repository.ts';
@@ -26,7 +26,6 @@ import { Obstacle, type ObstacleKind } from '../../backup/obstacle.ts';
 
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
 const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
-const LATEST = { isUnattended: true };
 const RELEASE_POLL_MS = 200;
 const STOP_PREDECESSOR =
   'If the previous node is still running, shut it down cleanly, which uploads a new base snapshot';
@@ -85,13 +84,13 @@ export async function restoreIfEmpty(
       writeNewDirectory(new NodeDisk(), directory, { ...whose, clusterId: clusterIdOf(resolved) }, empty);
       return;
     }
-    if (point.outlived.length > 0) warn(outlivedText(point.history, point.outlived));
     const { clusterId, meta } = point.base.about;
     const { index, timeMs } = point.end;
     logger.info(
       { from: repository.shown, index, time: new Date(timeMs).toISOString() },
       'restoring the backup',
     );
+    // Unlike the command, this pauses no queue: it runs at every deployment, and only an operator could resume them.
     const successor = { members, restoration: Restoration.skipsIds };
     const owner = services.find(({ journal }) => journal !== undefined)?.journal ?? null;
     const origin = `the backup of this cluster at entry ${index}`;
@@ -123,9 +122,8 @@ async function checkBeforeClaim(
   const serving = latest === null || (await claims.isReleased(latest)) ? null : latest;
   const extents = await listExtents(repository);
   if (extents.length === 0) return checkNeverShipped(repository);
-  const { chosen, passedOver } = chooseHistory(extents, LATEST, repository.shown);
-  // Nobody is there to read a warning.
-  if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
+  const { chosen, ...others } = chooseHistory(extents, {}, repository.shown);
+  checkOthers({ extent: chosen, ...others }, repository.shown);
   try {
     await checkBackup(repository, machine, check, serving !== null);
   } catch (error) {
@@ -142,7 +140,7 @@ async function checkBackup(
   check: (config: Config) => void,
   readsAll: boolean,
 ): Promise<void> {
-  const point = await findRestorePoint(repository, LATEST);
+  const point = await findRestorePoint(repository, {});
   const { about } = point.base;
   if (about.machine !== machine)
     throw new CordwoodError(
@@ -186,9 +184,13 @@ async function claim(
 
 /** Resolves to null only if nothing has ever been shipped. */
 async function latestPoint(repository: Repository): Promise<RestorePoint | null> {
-  if ((await listExtents(repository)).length > 0) return findRestorePoint(repository, LATEST);
-  await checkNeverShipped(repository);
-  return null;
+  if ((await listExtents(repository)).length === 0) {
+    await checkNeverShipped(repository);
+    return null;
+  }
+  const point = await findRestorePoint(repository, {});
+  checkOthers(point, repository.shown);
+  return point;
 }
 
 /** A place without a base is new only if nothing shows that it has had one. */

@@ -1,5 +1,6 @@
 import path from 'node:path';
 import { Readable } from 'node:stream';
+import { checkOthers } from '../../backup/choose-history.ts';
 import { findRestorePoint } from '../../backup/restore-point.ts';
 import { toStderr } from '../../command-line/numbers.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
@@ -8,7 +9,6 @@ import { importMachine } from '../replay/past-machine.ts';
 import { contentOf, type PastState } from '../replay/past-state.ts';
 import { describeGaps } from '../source/backup-gaps.ts';
 import {
-  checkOthers,
   isContinuous,
   openRepository,
   refuseContinuousOptions,

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
+import { checkOthers } from '../../backup/choose-history.ts';
 import { clusterTagOf } from '../../backup/object-names.ts';
 import { findRestorePoint } from '../../backup/restore-point.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -27,7 +28,6 @@ import {
   openRepository,
   refuseContinuousOptions,
   shortfallOf,
-  checkOthers,
   flagOf,
   sourceFlags,
   type SourceOptions,

@@ -2,14 +2,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { readKeyFile } from '../../backup/backup-keys.ts';
-import {
-  heirsOf,
-  listExtents,
-  listText,
-  severalHistories,
-  type Target,
-  wallText,
-} from '../../backup/choose-history.ts';
+import { heirsOf, listExtents, listText, type Target, wallText } from '../../backup/choose-history.ts';
 import { Repository } from '../../backup/repository.ts';
 import type { RestorePoint } from '../../backup/restore-point.ts';
 import { isUrl, openStore } from '../../backup/stores/open-store.ts';
@@ -125,12 +118,6 @@ export function shortfallOf({ end, extent }: RestorePoint, { wallMs }: Target): 
     `which is before ${isoTime(wallMs)}. Either the cluster has written nothing since ` +
     'then, the backup has stopped, or the requested time has the wrong time zone'
   );
-}
-
-/** Asks for a choice if another history could be meant. */
-export function checkOthers({ extent, outlived, passedOver }: RestorePoint, shown: string): void {
-  const others = [...passedOver, ...outlived];
-  if (others.length > 0) throw severalHistories(shown, [extent, ...others]);
 }
 
 /** A `--history` from an earlier day may have been continued since, and its latest state then lacks all that came later. */

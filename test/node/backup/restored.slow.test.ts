@@ -8,6 +8,7 @@ import { Claims } from '../../../lib/backup/claims.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import type { BackupStore } from '../../../lib/backup/stores/backup-store.ts';
 import { Client, type Logger, RaftNode } from '../../../lib/index.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { KEY, MemoryStore, OTHER_KEY } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
@@ -223,6 +224,25 @@ await t.test('a copy of the directory that starts first does not take over the h
   for (const name of store.objects.keys())
     if (name.startsWith(point.passedOver[0]!.history.folder)) store.objects.delete(name);
   t.equal(await (await start(t, `${dir}/empty`, diskless)).client.map('orders').get('a'), 2);
+});
+
+await t.test('a history is not chosen because it has run for days after another', async (t) => {
+  const dir = testDir(t);
+  const store = new MemoryStore();
+  const original = await start(t, `${dir}/original`, { store });
+  await original.client.map('orders').put('a', 1);
+  await shipped(original);
+  await original.close();
+  const runtime = { ...systemRuntime, wallNow: () => Date.now() + 5 * 86_400_000 };
+  const backupTo = { store, waitForRestore: false, intervalMs: 10 };
+  const empty = await startOnFiles(t, { dataDir: `${dir}/empty`, backupTo, runtime });
+  await until('the second history', async () => (await listExtents(store.repository())).length === 2);
+  await empty.close();
+  await t.rejects(start(t, `${dir}/diskless`, { store, restoreIfEmpty: true }), {
+    code: 'CONFLICT',
+    message: /began without the earlier data.*move the folders/,
+  });
+  t.equal(await new Claims(store.repository()).latest(), null, 'it has not taken over the backup');
 });
 
 await t.test('wrong settings are refused, and repeat no secret', async (t) => {
