@@ -38,7 +38,8 @@ export class SentGauges implements GaugeMemory {
   /** Ends a report. Returns the series that it lacks, and whose values in the daemon must be corrected. */
   corrections(): Readonly<Series>[] {
     for (const [key, series] of this.#previous) this.#absent.set(key, series);
-    [this.#previous, this.#current] = [this.#current, new Map()];
+    this.#previous = this.#current;
+    this.#current = new Map();
     const lookups = [...this.#lookups];
     this.#lookups.clear();
     const due: Series[] = [];

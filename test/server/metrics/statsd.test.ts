@@ -115,7 +115,9 @@ t.test('a stack that larger ones have displaced keeps its true size', async (t) 
   const small = client.stack('small');
   await small.pushMany([1, 2]);
   await reported();
-  await Promise.all(Array.from({ length: 200 }, (_, i) => client.stack(`s${i}`).pushMany([...'0123456789'])));
+  await Promise.all(
+    Array.from({ length: 200 }, (_, i) => client.stack(`s${i}`).pushMany([1, 2, 3, 4, 5, 6])),
+  );
   await until('it is omitted', () => daemon.gauges.get('cordwood.stacks_omitted.default') === 1);
   await reported();
   t.equal(daemon.gauges.get(waitingOn('small')), 2);
