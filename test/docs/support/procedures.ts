@@ -11,7 +11,7 @@ const PAGES = {
   'Change the CA': 'docs/security.md',
   'Disable TLS and tokens': 'docs/security.md',
   'Embedded nodes': 'docs/security.md',
-  'Log in': 'docs/monitoring.md',
+  'Log in': 'docs/dashboard.md',
   'Add or replace a host': 'docs/members.md',
   'Remove a host': 'docs/members.md',
   'Restore on separate hosts': 'docs/backup.md',
