@@ -3,6 +3,7 @@
  * collection, so a stream of large values would otherwise cause several such collections a second.
  */
 import { Buffer } from 'node:buffer';
+import type { ByteWriter } from './byte-writer.ts';
 
 const MIN_SPARE_BYTES = 32 << 10;
 const MAX_TOTAL_BYTES = 32 << 20;
@@ -50,4 +51,11 @@ export function releaseBuffer(buffer: Buffer): void {
   if (sameSize === undefined) spares.bySize.set(size, [buffer]);
   else sameSize.push(buffer);
   spares.bytes += size;
+}
+
+/** Offers a writer's buffer for reuse, as `releaseBuffer` does, and continues with an empty one of `bytes`. */
+export function shrinkWriter(writer: ByteWriter, bytes: number): void {
+  const { buffer } = writer;
+  writer.leave(bytes);
+  releaseBuffer(buffer);
 }

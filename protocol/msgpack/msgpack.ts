@@ -2,6 +2,7 @@ import { ByteWriter, copyOf } from '../byte-writer.ts';
 import { Limits } from '../constants.ts';
 import { isBytes, isWellFormed } from './encodable.ts';
 import { CordwoodError } from '../errors.ts';
+import { shrinkWriter, takeBuffer } from '../spare-buffers.ts';
 import { decodeValue } from './msgpack-decode.ts';
 import { writeBinary, writeString } from './msgpack-write.ts';
 import { JsonAwareWriter } from './value-writer.ts';
@@ -17,8 +18,9 @@ const values = new JsonAwareWriter(Limits.maxValueDepth);
 
 /** Above this size the buffer for single values is released, so that a large value does not occupy memory forever. */
 const KEPT_BYTES = 1 << 20;
+const FIRST_BYTES = 4096;
 /** Null while a value is being written to it, because a getter in that value may encode another one. */
-let scratch: ByteWriter | null = new ByteWriter();
+let scratch: ByteWriter | null = null;
 
 /**
  * Appends a value in its canonical encoding (PROTOCOL.md, "Values"): every integer in its shortest form, whether
@@ -38,14 +40,15 @@ export function writeValue(out: ByteWriter, value: unknown): void {
 
 /** Same as `writeValue`, but returns the bytes; the caller owns them. */
 export function encodeValue(value: unknown): Uint8Array {
-  const out = scratch ?? new ByteWriter();
+  const out = scratch ?? new ByteWriter(FIRST_BYTES, takeBuffer);
   scratch = null;
   try {
     values.write(out, value);
     return copyOf(out.buffer, 0, out.position);
   } finally {
     out.clear();
-    scratch = out.buffer.length > KEPT_BYTES ? new ByteWriter() : out;
+    if (out.buffer.length > KEPT_BYTES) shrinkWriter(out, FIRST_BYTES);
+    scratch = out;
   }
 }
 

@@ -5,6 +5,7 @@ import { startServer } from '../../lib/server/index.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import { FrameSplitter } from '../../protocol/frame-splitter.ts';
 import { releaseBuffer, takeBuffer } from '../../protocol/spare-buffers.ts';
+import { encode, RespClient } from '../server/resp/support/resp-client.ts';
 import { Random } from '../support/random.ts';
 
 t.test('a released buffer is handed out once', async (t) => {
@@ -75,4 +76,35 @@ t.test('large values stay intact while clients, connections and sessions share t
   });
   await Promise.all(slots);
   t.equal(intact, 24 * 8);
+});
+
+t.test('the large frame of a single call is reused, too', async (t) => {
+  const store = new FrameStore();
+  const chunk = store.chunkFor(0);
+  const { buffer } = chunk.writer.bytes(Buffer.alloc(3 << 20));
+  store.recycle(chunk);
+  t.ok(takeBuffer(buffer.length) === buffer);
+  t.not(store.chunkFor(0), chunk);
+});
+
+t.test('large values stay intact in the pipelines of Redis clients', async (t) => {
+  const { node } = await startTestNode({ after: (close) => t.teardown(close) });
+  await using server = await startServer({ node, listen: { port: 0 } });
+  const random = new Random(1);
+  const pipelines = [0, 1, 2].map(async (slot) => {
+    const client = new RespClient(Number(server.address.split(':')[1]));
+    // The second value is not UTF-8.
+    const values = ['a', '\xff', 'c'].map((mark) =>
+      Buffer.alloc(200_000 + random.below(2_000_000), `${mark}${slot};`, 'latin1'),
+    );
+    const commands = values.flatMap((value) => [
+      `llen s${slot}`,
+      encode('lpush', `s${slot}`, value),
+      `lpop s${slot}`,
+    ]);
+    const replies = await client.say(...commands);
+    client.socket.destroy();
+    return replies === values.map((value) => `:0 :1 $${value.length} ${value.toString('latin1')}`).join(' ');
+  });
+  t.strictSame(await Promise.all(pipelines), [true, true, true]);
 });
