@@ -34,6 +34,10 @@ export interface QueryMeta extends ChangeMeta {
   readonly checked?: number;
   /** @internal The views of the node. */
   readonly views?: ReadViews;
+  /** @internal Whether a transaction asks, through its view. */
+  readonly isOfView?: boolean;
+  /** @internal Has the node discard the answer and send `busy`, after which clients repeat the query. */
+  refuseAsBusy?(message: string): void;
   /** @internal Returns what the query was wrapped in, if it begins at `start` for a part: see `ReadView.scope`. */
   scopeOf?(bytes: Uint8Array, start: number): Uint8Array;
 }

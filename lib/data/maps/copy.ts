@@ -1,5 +1,6 @@
 import { Status } from '../../../protocol/constants.ts';
-import { type DataCopy, encoded, namesIn, runOn, tryOn } from '../../operations/data-copy.ts';
+import { callInSteps } from '../../client/part-calls.ts';
+import { type DataCopy, encoded, namesIn, runOn } from '../../operations/data-copy.ts';
 import { runOperation } from '../../operations/run-operation.ts';
 import { MapOp, Maps } from './operations.ts';
 import { readableEntries } from './readable-entries.ts';
@@ -35,7 +36,8 @@ export const copy: DataCopy = {
       };
     }
   },
-  exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
+  exists: async (client, name) =>
+    (await callInSteps(client.partCalls, Maps.count, { name }, undefined)) !== 0,
   remove: (client, name) =>
     runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS }),
   destructive: [MapOp.clear, MapOp.clearAtOnce],

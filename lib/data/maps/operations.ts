@@ -85,7 +85,7 @@ export const MapLevel = {
   trim: 5,
   /** `trim` evicts no entry that has the mark `NOT_CACHED`. */
   durableMark: 6,
-  /** Only an entry that was put with `kept` outlasts its time after an election. To a command, an expired entry is absent. */
+  /** Only an entry that was put with `kept` outlasts its time after an election. To commands and queries, an expired entry is absent. */
   kept: 7,
 } as const;
 
@@ -109,7 +109,7 @@ const keepTtl = optional(
 const kept = optional(flag('kept', { since: MapLevel.kept }));
 const unexpired = optional(
   flag('unexpired', {
-    help: 'treat an expired entry as missing, even if it has not been deleted yet (the default)',
+    help: 'treat an expired entry as missing, as every read does',
   }),
 );
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));

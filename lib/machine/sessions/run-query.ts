@@ -34,11 +34,15 @@ export function runQuery(
   const { machine, pager } = state;
   const { bad } = pager;
   bad.lastMissed = null;
-  answerQuery(machine, bytes, start, end, out, new Asked(state, checked, bytes, start));
+  const asked = new Asked(state, checked, bytes, start);
+  answerQuery(machine, bytes, start, end, out, asked);
   // The machine may have caught the error.
   if ((bad.lastMissed as BadPage | null) !== null) {
     out.position = header;
     refuseUnread(out, frameRequestId(bytes, start), bad.lastMissed!);
+  } else if (asked.whyBusy !== null) {
+    out.position = header;
+    encodeErrorResponse(out, frameRequestId(bytes, start), Status.busy, 'BUSY', asked.whyBusy);
   }
   if (!pager.needsMaintenance) return;
   try {
@@ -60,6 +64,7 @@ export function runQuery(
 class Asked implements QueryMeta {
   readonly index: number;
   readonly revision: number;
+  whyBusy: string | null = null;
   readonly #checked: number;
   readonly #state: QueriedState;
   readonly #frames: Uint8Array;
@@ -80,6 +85,10 @@ class Asked implements QueryMeta {
 
   get views(): ReadViews {
     return this.#state.views;
+  }
+
+  refuseAsBusy(message: string): void {
+    this.whyBusy = message;
   }
 
   scopeOf(bytes: Uint8Array, start: number): Uint8Array {

@@ -1,5 +1,6 @@
-import { copyOf } from '../../../protocol/byte-writer.ts';
+import { copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import { isInRange, type LostRange } from '../../bytes/keyed/discard.ts';
+import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
@@ -68,6 +69,13 @@ export class DueTimes {
 
   isDue(nowMs: number): boolean {
     return (this.firstMs ?? Infinity) <= nowMs;
+  }
+
+  /** Returns a cursor over the timers that are due, including paused ones. Each key begins with its time. */
+  due(nowMs: number): KeyedCursor {
+    const bytes = new Uint8Array(this.#form === 'u48' ? 6 : 8);
+    const before = this.#withTime({ bytes, view: viewOf(bytes), end: bytes.length }, Math.floor(nowMs) + 1);
+    return this.#map.cursor({ before });
   }
 
   /** Copies the key that is due first, which must exist, and returns where it ends. */

@@ -1,4 +1,5 @@
 import type { Client } from '../../client/client.ts';
+import { callInSteps } from '../../client/part-calls.ts';
 import { Maps } from '../../data/maps/operations.ts';
 import { STATES } from '../../data/queues/copy.ts';
 import { Queues } from '../../data/queues/operations.ts';
@@ -87,7 +88,7 @@ export class ExpectedSizes {
 
 /** Resolves to the number of values, entries or jobs that the cluster has under a name. */
 export async function sizeOn(client: Client, kind: Kind, name: string): Promise<number> {
-  if (kind === 'map') return (await tryOn(client, Maps.count, { name }))!['count'] as number;
+  if (kind === 'map') return callInSteps(client.partCalls, Maps.count, { name }, undefined);
   if (kind === 'stack') return Number((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0);
   const info = await tryOn(client, Queues.info, { name });
   return STATES.reduce((sum, state) => sum + Number(info?.[state] ?? 0), 0);

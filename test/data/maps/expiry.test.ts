@@ -4,8 +4,9 @@ import t from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import type { Client } from '../../../lib/index.ts';
+import { KeyedCursor } from '../../../lib/bytes/keyed/keyed-cursor.ts';
 import { MapLevel, MapOp } from '../../../lib/data/maps/operations.ts';
-import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { ENDED_AT_ONCE, MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
@@ -15,9 +16,22 @@ import { chunked, collect } from '../../machine/support/run-machine.ts';
 import { PartRun } from '../../machine/support/part-run.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
+async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
+  const found: Item[] = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
 async function keysOf(entries: AsyncIterable<{ key: string }>): Promise<string[]> {
+  return (await all(entries)).map(({ key }) => key);
+}
+
+async function initialKeys(client: Client): Promise<string[]> {
   const keys: string[] = [];
-  for await (const { key } of entries) keys.push(key);
+  for await (const { key } of client.map('m').watch('', { initial: true, progress: true })) {
+    if (key === undefined) break;
+    keys.push(key);
+  }
   return keys;
 }
 
@@ -28,6 +42,9 @@ async function reads(client: Client): Promise<unknown> {
     get: await map.get('brief'),
     entry: await map.entry('brief'),
     list: await keysOf(map.list()),
+    count: [await map.count(), await map.count('b')],
+    maps: await all(client.maps()),
+    initial: await initialKeys(client),
     inTransaction: await client.transaction(async (tx) => [
       await tx.map('m').get('brief'),
       await keysOf(tx.map('m').list()),
@@ -41,6 +58,9 @@ const WITHOUT_BRIEF = {
   get: undefined,
   entry: undefined,
   list: ['kept', 'long', 'stays'],
+  count: [3, 0],
+  maps: [{ name: 'm', size: 3 }],
+  initial: ['kept', 'long', 'stays'],
   inTransaction: [undefined, ['kept', 'long', 'stays'], ['stays', 'long', 'kept'], 3],
 };
 
@@ -56,7 +76,6 @@ t.test('after an election, only a kept entry outlasts its time to live', async (
   await cluster.run(1500);
   await cluster.untilLeader();
   t.strictSame(await cluster.settle(reads(client)), WITHOUT_BRIEF);
-  t.equal(await cluster.settle(map.count()), 3);
   t.ok(await cluster.settle(map.put('brief', 2, { ifRevision: 0 })));
   await cluster.run(6000);
   t.equal(await cluster.settle(map.get('kept')), undefined, 'its owner has not renewed it');
@@ -71,6 +90,7 @@ t.test('no read returns an expired entry whose deletion is late', async (t) => {
   for (const key of ['kept', 'stays']) await cluster.settle(map.put(key, 1));
   await cluster.settle(map.put('long', 1, { ttlMs: 600_000 }));
   t.capture(MapPart.prototype, 'dueMs', () => null);
+  await cluster.settle(client.map('gone').put('brief', 1, { ttlMs: 1000 }));
   await cluster.settle(map.put('brief', 1, { ttlMs: 1000 }));
   const first = await cluster.settle(
     client.transaction(async (tx) => {
@@ -80,7 +100,6 @@ t.test('no read returns an expired entry whose deletion is late', async (t) => {
     }),
   );
   t.equal(first, 1, 'a transaction sees the moment of its first read');
-  t.equal(await cluster.settle(map.count()), 4, 'the entry is still stored');
   t.strictSame(await cluster.settle(reads(client)), WITHOUT_BRIEF);
   await cluster.settle(
     client.transaction(async (tx) => {
@@ -146,6 +165,31 @@ t.test('the mark of a kept entry survives a snapshot, and ends with a plain put'
   t.equal(maps.ask(MapOp.get, 'm', 'kept')[0], Status.notFound);
 });
 
+t.test('a kept entry has its grace while other timers precede its own', async (t) => {
+  const maps = start(MapLevel.kept);
+  for (let n = 0; n < ENDED_AT_ONCE + 1; n++) maps.run(MapOp.put, 'm', `k${n}`, 1, null, 500);
+  const [, revision] = maps.run(MapOp.put, 'm', 'kept', 1, null, 1000, null, null, true);
+  maps.timeMs += 60_000;
+  maps.part.tick({ index: 1, timeMs: maps.timeMs, revision: ++maps.revision, newLeader: true });
+  t.strictSame(maps.ask(MapOp.list, 'm')[1], [
+    maps.revision,
+    false,
+    [['kept', revision, maps.timeMs + 5000, 1]],
+  ]);
+  t.strictSame([maps.ask(MapOp.count, 'm')[1], maps.ask(MapOp.maps)[1]], [[1, null], [['m', 1]]]);
+  t.equal(maps.run(MapOp.put, 'm', 'kept', 1, revision, 1000, null, null, true)[0], Status.ok);
+});
+
+t.test('a count visits only the timers that are due, and not the map', async (t) => {
+  const maps = start(MapLevel.kept);
+  for (let n = 0; n < 1000; n++) maps.run(MapOp.put, 'm', `k${n}`, 1, null, n < 3 ? 1000 : 1001);
+  for (const name of ['l', 'mm']) maps.run(MapOp.put, name, 'k', 1, null, 1000);
+  maps.timeMs += 1000;
+  const steps = t.capture(KeyedCursor.prototype, 'next', Reflect.get(KeyedCursor.prototype, 'next'));
+  t.strictSame(maps.ask(MapOp.count, 'm')[1], [997, null]);
+  t.ok(steps().length < 20);
+});
+
 t.test('below that level, a log replays with a grace for every entry', async (t) => {
   const maps = start(MapLevel.kept - 1);
   maps.run(MapOp.put, 'm', 'k', 'old', null, 1000);
@@ -155,6 +199,7 @@ t.test('below that level, a log replays with a grace for every entry', async (t)
   t.equal(maps.run(MapOp.put, 'm', 'k', 'new', null, 1000, null, null, true)[0], Status.badCommand);
   maps.pass(4999);
   t.equal(maps.ask(MapOp.get, 'm', 'k')[0], Status.ok);
+  t.strictSame(maps.ask(MapOp.count, 'm')[1], [1, null], 'as a node of 0.13.0 answers');
   maps.pass(1);
   t.equal(maps.ask(MapOp.get, 'm', 'k')[0], Status.notFound);
 });
@@ -178,6 +223,7 @@ t.test('below that level, a transaction that finds an entry expired outlasts the
   cluster.leader!.crash(false);
   await cluster.run(1500);
   await cluster.untilLeader();
+  t.strictSame(await cluster.settle(keysOf(client.map('m').list())), []);
   const delayed = countVisit('brief');
   await cluster.settle(countVisit('new'), 2000);
   await cluster.settle(delayed);

@@ -4,7 +4,7 @@ import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { isLongValue } from '../../../bytes/keyed/page.ts';
 import { type KeyRange, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
-import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { writeNil, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { type CommandReader, type Slot } from '../../../bytes/command-reader.ts';
 import type { Level } from '../../../machine/level.ts';
 import { DueTimes } from '../../../machine/shared/due-times.ts';
@@ -58,15 +58,14 @@ export class MapEntries {
     return endOf(this.entries.entry);
   }
 
-  /** Whether the selected entry has expired by `timeMs`. */
-  hasExpired(timeMs: number): boolean {
-    return hasExpired(this.entries.entry, timeMs);
+  /** Whether the timer of the selected entry is due by `timeMs`. */
+  isTimerDue(timeMs: number): boolean {
+    return this.entryEndMs !== 0 && this.entryEndMs <= timeMs;
   }
 
   /** Returns whether an entry is marked as kept, and selects it. */
   isKept(key: EntryKey): boolean {
-    const { entry } = this.entries;
-    return this.revisionOf(key) > 0 && getU64(entry.page, entry.headAt + 8) >= KEPT;
+    return this.revisionOf(key) > 0 && isKept(this.entries.entry);
   }
 
   /** Moves the expiry of a kept entry, without changing its revision. */
@@ -86,7 +85,7 @@ export class MapEntries {
     end: number,
     revision: number,
     endMs: number,
-    isKept = false,
+    isRenewed = false,
   ): boolean {
     const { entries } = this;
     this.#forgetTime(key);
@@ -95,7 +94,7 @@ export class MapEntries {
     const isNew = entries.set(key.bytes, TIME_BYTES, key.end, source, start, end);
     const { page, headAt } = entries.entry;
     setU64(page, headAt, revision);
-    setU64(page, headAt + 8, isKept && endMs > 0 ? endMs + KEPT : endMs);
+    setU64(page, headAt + 8, isRenewed && endMs > 0 ? endMs + KEPT : endMs);
     if (isIndexed) this.caches.add(key, entries.entry, source, start, end);
     if (isNew) this.#count(key, 1);
     if (endMs > 0) this.times.add(key, endMs);
@@ -181,28 +180,6 @@ export function keysToClear(
   return { keys, hasMore: true };
 }
 
-/** Maximum number of keys that one query counts, so that it takes only a few milliseconds. */
-const MAX_COUNTED = 20_000;
-
-/**
- * Writes `[keys, after]`: the number of keys up to `after`, where the next query continues; nil: all keys have been
- * counted.
- */
-export function countKeys(maps: MapEntries, key: EntryKey, after: Slot, out: ByteWriter): void {
-  writeArrayHeader(out, 2);
-  if (key.end === key.nameEnd + 1 && !after.isGiven) {
-    writeUint(out, maps.keysOf(key));
-    writeNil(out);
-    return;
-  }
-  const cursor = maps.entries.cursor(rangeOf(key, after));
-  let counted = 0;
-  while (counted < MAX_COUNTED && cursor.next()) counted++;
-  writeUint(out, counted);
-  if (counted < MAX_COUNTED) writeNil(out);
-  else writeStrBytes(out, cursor.key.buffer, key.nameEnd + 1 - TIME_BYTES, cursor.key.position);
-}
-
 /**
  * Whether the range that `reader` has read still has `count` keys, and none that is newer than `revision`. A new or
  * changed key would be newer, so an equal count also shows that none was deleted.
@@ -221,15 +198,14 @@ export function isRangeUnchanged(maps: MapEntries, prefix: EntryKey, reader: Com
   return missing === 0;
 }
 
-/** Returns when an entry expires; 0: never. */
+/** Returns the time of an entry's timer; 0: it has none. See `Expiry`. */
 export function endOf({ page, headAt }: KeyedEntry): number {
   const stored = getU64(page, headAt + 8);
   return stored >= KEPT ? stored - KEPT : stored;
 }
 
-export function hasExpired(entry: KeyedEntry, timeMs: number): boolean {
-  const endMs = endOf(entry);
-  return endMs !== 0 && endMs <= timeMs;
+export function isKept({ page, headAt }: KeyedEntry): boolean {
+  return getU64(page, headAt + 8) >= KEPT;
 }
 
 /** Writes an entry's time of expiry; nil if it has none. */

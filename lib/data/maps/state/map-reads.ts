@@ -5,36 +5,46 @@ import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyRange } from '../../../bytes/keyed/keyed-cursor.ts';
 import {
   writeArrayHeader,
+  writeBool,
+  writeList,
   writeNil,
-  writePage,
   writeStrBytes,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
+import type { QueryMeta } from '../../../machine/state-machine.ts';
 import { MapOp } from '../operations.ts';
 import { type EntryKey, TIME_BYTES } from './entry-key.ts';
-import { endOf, hasExpired, rangeOf, writeEnd } from './map-entries.ts';
+import type { Expiry } from './expiry.ts';
+import { rangeOf, writeEnd } from './map-entries.ts';
 
 /* The queries that read entries, of the present or of a view. */
 
-/** Writes `[revision, endMs or nil, value]`. With `clock`, an entry that has expired is not found. */
+const TRUE = 0xc3;
+/** Maximum number of expired entries, or of their timers, that a node passes for one query, because it does nothing else meanwhile. */
+export const MAX_PASSED = 50_000;
+
+/** How one query treats expired entries. */
+export interface Reading {
+  readonly expiry: Expiry;
+  readonly showsExpired: boolean;
+  readonly meta: QueryMeta;
+}
+
+/** Writes `[revision, endMs or nil, value]`. */
 export function getEntry(
   entries: KeyedReader,
   { bytes, end }: EntryKey,
   out: ByteWriter,
-  clock: { readonly timeMs: number } | null,
+  { expiry, showsExpired }: Reading,
 ): number {
-  // Reading the clock takes time, and most entries do not expire.
-  if (
-    !entries.find(bytes, TIME_BYTES, end) ||
-    (clock !== null && endOf(entries.entry) > 0 && hasExpired(entries.entry, clock.timeMs))
-  ) {
+  if (!entries.find(bytes, TIME_BYTES, end) || (!showsExpired && expiry.hasExpired(entries.entry))) {
     writeNil(out);
     return Status.notFound;
   }
   const { entry } = entries;
   writeArrayHeader(out, 3);
   writeUint(out, getU64(entry.page, entry.headAt));
-  writeEnd(out, endOf(entry));
+  writeEnd(out, expiry.endOf(entry));
   entry.copyValue(out);
   return Status.ok;
 }
@@ -46,7 +56,7 @@ export function listEntries(
   prefix: EntryKey,
   reader: CommandReader,
   out: ByteWriter,
-  revision: number,
+  { expiry, showsExpired, meta }: Reading,
 ): number {
   const isBounded = op !== MapOp.list;
   const cursor = entries.cursor(
@@ -60,24 +70,45 @@ export function listEntries(
   const last = isBounded && reader.slot('last').isGiven ? reader.slot('last').text : null;
   const { entry, key } = cursor;
   const keyStart = prefix.nameEnd + 1 - TIME_BYTES;
+  const maxPassed = maxPassedFor(meta);
+  let [found, passed] = [0, 0];
+  const next = (): boolean => {
+    while (passed <= maxPassed && cursor.next()) {
+      if (showsExpired || !expiry.hasExpired(entry)) {
+        found++;
+        return true;
+      }
+      passed++;
+    }
+    return false;
+  };
   writeArrayHeader(out, 3);
-  writeUint(out, revision);
-  writePage(
-    out,
-    limitOf(reader),
-    () => cursor.next(),
-    () => {
-      const { page, headAt } = entry;
-      writeArrayHeader(out, withValues ? 4 : 3);
-      writeStrBytes(out, key.buffer, keyStart, key.position);
-      writeUint(out, getU64(page, headAt));
-      writeEnd(out, endOf(entry));
-      if (last !== null && key.buffer.compare(last, 0, last.length, keyStart, key.position) === 0)
-        writeNil(out);
-      else if (withValues) entry.copyValue(out);
-    },
-  );
+  writeUint(out, meta.revision);
+  const moreAt = out.position;
+  writeBool(out, false);
+  const isFull = writeList(out, limitOf(reader), next, () => {
+    const { page, headAt } = entry;
+    writeArrayHeader(out, withValues ? 4 : 3);
+    writeStrBytes(out, key.buffer, keyStart, key.position);
+    writeUint(out, getU64(page, headAt));
+    writeEnd(out, expiry.endOf(entry));
+    if (last !== null && key.buffer.compare(last, 0, last.length, keyStart, key.position) === 0)
+      writeNil(out);
+    else if (withValues) entry.copyValue(out);
+  });
+  // The next page begins after the last entry of this one, so there must be one.
+  if (passed > maxPassed && found === 0) awaitDeletions(meta);
+  if (isFull || passed > maxPassed) out.buffer[moreAt] = TRUE;
   return Status.ok;
+}
+
+/** The state of a backup has no limit, because no timer will ever delete its entries. */
+export function maxPassedFor(meta: QueryMeta): number {
+  return meta.refuseAsBusy === undefined ? Infinity : MAX_PASSED;
+}
+
+export function awaitDeletions(meta: QueryMeta): void {
+  meta.refuseAsBusy!('the cluster is still deleting many expired entries: try again');
 }
 
 /** Returns the keys that begin with `prefix`, follow the field `after` and do not follow the field `last`. */

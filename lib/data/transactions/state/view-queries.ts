@@ -117,7 +117,7 @@ export class ViewQueries {
 
 /** Nothing expires between two reads of a view. */
 function metaOf({ openedMs }: ReadView, { index, revision }: QueryMeta): QueryMeta {
-  return { index, revision, timeMs: openedMs };
+  return { index, revision, timeMs: openedMs, isOfView: true };
 }
 
 function isSame(a: Uint8Array, b: Uint8Array): boolean {
