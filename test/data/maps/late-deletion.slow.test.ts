@@ -102,10 +102,12 @@ t.test('more expired entries than one query passes', async (t) => {
   await t.rejects(all(client.maps('', { timeoutMs: 1000 })), { code: 'BUSY' });
 
   const [entries, maps] = [
-    all(cache.list('', { timeoutMs: 60_000 })),
-    all(client.maps('', { timeoutMs: 60_000 })),
+    all(cache.list('', { timeoutMs: 20_000 })),
+    all(client.maps('', { timeoutMs: 20_000 })),
   ];
   areTimersLate = false;
+  // The node looks at its timers again after a change.
+  await cache.put('a', 2);
   t.strictSame(
     (await entries).map(({ key }) => key),
     ['a', 'z'],

@@ -11,15 +11,12 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { type EntryKey, TIME_BYTES } from './entry-key.ts';
 import { type MapEntries, rangeOf } from './map-entries.ts';
-import { awaitDeletions, maxPassedFor, type Reading } from './map-reads.ts';
+import { awaitDeletions, MAX_PASSED, maxPassedFor, type Reading } from './map-reads.ts';
 
 /*
  * The queries that count keys. The stored size of a map includes its expired entries. The timers that are due name exactly
  * those, and there are few of them, except for a while after a long outage.
  */
-
-/** Maximum number of keys that one query counts, so that it takes only a few milliseconds. */
-const MAX_COUNTED = 20_000;
 
 /**
  * Writes `[keys, after]`: the number of keys up to `after`, where the next query continues; nil: all keys have been
@@ -43,10 +40,10 @@ export function countKeys(
   }
   const cursor = maps.entries.cursor(rangeOf(key, after));
   let [passed, counted] = [0, 0];
-  for (; passed < MAX_COUNTED && cursor.next(); passed++)
+  for (; passed < MAX_PASSED && cursor.next(); passed++)
     if (reading.showsExpired || !reading.expiry.hasExpired(cursor.entry)) counted++;
   writeUint(out, counted);
-  if (passed < MAX_COUNTED) writeNil(out);
+  if (passed < MAX_PASSED) writeNil(out);
   else writeStrBytes(out, cursor.key.buffer, key.nameEnd + 1 - TIME_BYTES, cursor.key.position);
   return Status.ok;
 }

@@ -20,8 +20,8 @@ import { rangeOf, writeEnd } from './map-entries.ts';
 /* The queries that read entries, of the present or of a view. */
 
 const TRUE = 0xc3;
-/** Maximum number of expired entries, or of their timers, that a node passes for one query, because it does nothing else meanwhile. */
-export const MAX_PASSED = 50_000;
+/** Maximum number of keys or timers that one query passes without returning them, so that it takes only a few milliseconds. */
+export const MAX_PASSED = 20_000;
 
 /** How one query treats expired entries. */
 export interface Reading {
