@@ -3,6 +3,7 @@ services:
   app:
     image: app
     restart: unless-stopped
+    stop_grace_period: 180s # A replica stays while others finish their jobs.
     deploy: { replicas: 3 } # Further ones join as learners.
     # Only this project's containers and this host can reach the peer port.
     environment:

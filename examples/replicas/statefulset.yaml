@@ -30,6 +30,7 @@ spec:
   template:
     metadata: { labels: { app: app } }
     spec:
+      terminationGracePeriodSeconds: 180 # A replica stays while others finish their jobs.
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -5,7 +5,7 @@ module.exports = {
       script: 'app.js',
       instances: 3,
       exec_mode: 'cluster',
-      kill_timeout: 30_000,
+      kill_timeout: 180_000,
       listen_timeout: 30_000,
     },
   ],

@@ -4,8 +4,8 @@ import type { CommonDeps } from '../common-deps.ts';
 /** Replicas that are stopped together get their signals within this many heartbeats of each other. */
 const SKEW_HEARTBEATS = 3;
 const LOOK_MS = 20;
-/** For a process that hangs while its connections stay open. */
-const LONGEST_MS = 120_000;
+/** For a process that hangs while its connections stay open. Supervisors must wait longer: see docs/replicas.md, "Stop a replica". */
+export const LONGEST_STAY_MS = 120_000;
 
 type StayDeps = Pick<CommonDeps, 'connected' | 'liveness' | 'loop' | 'options' | 'reports'>;
 
@@ -29,7 +29,8 @@ export function stayForWorkers(deps: StayDeps, sinceMs: number): Promise<void> |
     );
   };
   const stay = async (): Promise<void> => {
-    while (!loop.stopped && isNeeded() && runtime.now() < sinceMs + LONGEST_MS) await pause(runtime, LOOK_MS);
+    while (!loop.stopped && isNeeded() && runtime.now() < sinceMs + LONGEST_STAY_MS)
+      await pause(runtime, LOOK_MS);
   };
   return !loop.stopped && isNeeded() ? stay() : undefined;
 }
