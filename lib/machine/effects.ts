@@ -53,6 +53,8 @@ export class Effects {
   #historyBytes = 0;
   #index = 0;
   #entryDigest = 0;
+  #maxNamedWrites = MAX_NAMED_WRITES;
+  #onEntry: ((entry: EntryEffects) => void) | null = null;
 
   // The change that is running.
   #start = 0;
@@ -67,6 +69,12 @@ export class Effects {
   /** The last entries, oldest first. */
   get history(): readonly EntryEffects[] {
     return this.#history;
+  }
+
+  /** For a simulation: calls `onEntry` at the end of each entry, and remembers the keys of all writes. */
+  watch(onEntry: (entry: EntryEffects) => void): void {
+    this.#onEntry = onEntry;
+    this.#maxNamedWrites = Infinity;
   }
 
   /** Returns a number that stands for the name of a command or a collection in this process. */
@@ -86,6 +94,7 @@ export class Effects {
   endEntry(isAnswered: boolean): void {
     const records = new Uint8Array(this.#records.buffer.subarray(0, this.#records.position));
     this.#history.push({ index: this.#index, digest: this.#entryDigest >>> 0, isAnswered, records });
+    this.#onEntry?.(this.#history.at(-1)!);
     if (isAnswered && records.length > 0) this.answeredIndex = this.#index;
     this.#historyBytes += ENTRY_BYTES + records.length;
     if (this.#historyBytes <= HISTORY_BYTES) return;
@@ -147,7 +156,7 @@ export class Effects {
     const keyHash = crcOf(key, 0, keyBytes, seed) | 0;
     const term = mix(mix(0, keyHash), value);
     this.#sum = (this.#sum + term - this.#replace(keyHash, term)) | 0;
-    if (this.#writes++ < MAX_NAMED_WRITES)
+    if (this.#writes++ < this.#maxNamedWrites)
       this.#records.u32(collection).u32(value).u32(keyBytes).bytes(key, 0, keyBytes);
   }
 
@@ -185,7 +194,7 @@ export class Effects {
     const start = this.#start;
     records.patchU32(start, digest);
     records.patchU32(start + 4, this.#name);
-    records.patchU32(start + 8, Math.min(this.#writes, MAX_NAMED_WRITES));
+    records.patchU32(start + 8, Math.min(this.#writes, this.#maxNamedWrites));
     this.check?.(this.digests.position / 4, digest, () => this.#read(records.buffer, start).change);
     this.digests.u32(digest);
     this.changedIndex = this.#index;
@@ -260,7 +269,7 @@ export function firstDifference(
     const key = [...writes.keys(), ...otherWrites.keys()].find(
       (key) => writes.get(key) !== otherWrites.get(key),
     );
-    const isCut = Math.max(writes.size, otherWrites.size) >= MAX_NAMED_WRITES;
+    const isCut = Math.max(writes.size, otherWrites.size) === MAX_NAMED_WRITES;
     const what = key ?? (isCut ? `its answer, or a key after the first ${MAX_NAMED_WRITES}` : 'its answer');
     return `${nameOfChange(one?.name ? one : other, place, index)} differs in ${what}`;
   }

@@ -1,7 +1,4 @@
 import { badArgument, type ErrorCode } from '../../protocol/errors.ts';
-import { Status } from '../../protocol/constants.ts';
-import { ByteWriter } from '../../protocol/byte-writer.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { NodeId } from '../core/types.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import {
@@ -18,22 +15,13 @@ import { ClusterScenario, type Actor, type ClusterScenarioResult } from './clust
 import type { SequentialModel } from './checks/linearizability.ts';
 import { type FaultName, faultNames } from './cluster/nemesis.ts';
 import { errorCodes } from './expected-errors.ts';
-import { decodeOrKeep } from '../machine/shared/answer-value.ts';
-
-/** A replica that has just applied a command. */
-export interface Replica {
-  readonly node: NodeId;
-  /** Index of the entry that held the command. */
-  readonly index: number;
-  readonly machine: StateMachine;
-  /** Runs a query against this replica's current state. Query and answer go through msgpack, as with `client.ask`. */
-  ask(query: unknown): unknown;
-}
+import { checkInvariant, type Replica } from './replica.ts';
+import { failureForException } from './unexpected-exceptions.ts';
 
 /** Options of `simulate`. */
-export interface SimulateOptions<I = unknown, O = unknown> {
+export interface SimulateOptions<I = unknown, O = unknown, Machine extends StateMachine = StateMachine> {
   /** Creates the state machine for a process that is starting. */
-  readonly machine: (node: NodeId) => StateMachine;
+  readonly machine: (node: NodeId) => Machine;
   /**
    * One step of the workload, consisting of one or a few calls. Every client runs it repeatedly. Take all
    * randomness from `actor.rng`, or the run cannot be reproduced from its seed.
@@ -44,8 +32,13 @@ export interface SimulateOptions<I = unknown, O = unknown> {
    * lists the codes that injected faults cause. Default: every code.
    */
   readonly expectedErrors?: readonly ErrorCode[] | undefined;
+  /**
+   * Returns true for an exception that the machine may throw. `callback` is its origin, such as `commands.cancel` or `tick`. By default,
+   * every exception fails the run, except a `CommandError` that refuses a request. An exception that stops a node cannot be allowed.
+   */
+  readonly expectedExceptions?: ((error: unknown, callback: string) => boolean) | undefined;
   /** Called with each replica after each command it has applied. Throw if something is wrong. */
-  readonly invariant?: ((replica: Replica) => void) | undefined;
+  readonly invariant?: ((replica: Replica<Machine>) => void) | undefined;
   /** Checks the final state. Runs on an additional client after all faults have ended. Any error fails the run. */
   readonly last?: ((actor: Actor<I, O>) => Promise<unknown>) | undefined;
   /** Creates the model for a run: the calls recorded with `actor.record` are checked for linearizability against it. */
@@ -87,9 +80,9 @@ export interface SimulateResult {
 
 /**
  * Runs your state machine on simulated clusters under every kind of fault the simulator knows. One seed always gives
- * the same run. Besides your own checks, three things are verified: all replicas agree on every command and its answer,
- * Raft's own properties hold after every step, and once the faults are over the cluster settles with equal states on
- * all nodes.
+ * the same run. Besides your own checks, four things are verified: the machine throws no unexpected exception,
+ * all replicas agree on every command and its answer, Raft's own properties hold after every step, and once the faults are
+ * over the cluster settles with equal states on all nodes.
  *
  * For a machine that implements `StateMachine` directly, the buffers of `apply` and `query` are overwritten after each call,
  * and `restore` receives chunks of a few bytes.
@@ -104,8 +97,8 @@ export interface SimulateResult {
  *   invariant: ({ ask }) => assert(ask('visits') >= 0),
  * });
  */
-export async function simulate<I = unknown, O = unknown>(
-  options: SimulateOptions<I, O>,
+export async function simulate<I = unknown, O = unknown, Machine extends StateMachine = StateMachine>(
+  options: SimulateOptions<I, O, Machine>,
 ): Promise<SimulateResult> {
   assertOptions(options);
   const first = options.seed ?? options.from ?? 1;
@@ -133,6 +126,7 @@ const rules: Rules<SimulateOptions> = {
   machine: required(callback),
   step: required(callback),
   expectedErrors: errorCodes,
+  expectedExceptions: callback,
   invariant: callback,
   last: callback,
   model: callback,
@@ -151,7 +145,7 @@ const rules: Rules<SimulateOptions> = {
 };
 
 /** Without this check, a run that started nothing, caused no fault or called no invariant would also report success. */
-function assertOptions<I, O>(options: SimulateOptions<I, O>): void {
+function assertOptions(options: object): void {
   try {
     checkOptions<object>(options, rules);
   } catch (error) {
@@ -159,7 +153,10 @@ function assertOptions<I, O>(options: SimulateOptions<I, O>): void {
   }
 }
 
-function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<ClusterScenarioResult> {
+function runOne<I, O, Machine extends StateMachine>(
+  options: SimulateOptions<I, O, Machine>,
+  seed: number,
+): Promise<ClusterScenarioResult> {
   const {
     machine,
     step,
@@ -173,7 +170,9 @@ function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<Clu
     faults: kinds,
   } = options;
   const onApplied =
-    invariant && ((own: StateMachine, node: NodeId, index: number) => invariant(replicaOf(own, node, index)));
+    invariant &&
+    ((own: StateMachine, node: NodeId, index: number) =>
+      checkInvariant(invariant, { machine: own, node, index }));
   const scenario = {
     seed,
     machine,
@@ -190,24 +189,9 @@ function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<Clu
   return new ClusterScenario<I, O>({
     ...scenario,
     hasStrictBuffers: options.hasStrictBuffers ?? true,
+    judgeException: (exception) => failureForException(exception, options.expectedExceptions),
     options: options.options,
   }).run();
-}
-
-function replicaOf(machine: StateMachine, node: NodeId, index: number): Replica {
-  return {
-    node,
-    index,
-    machine,
-    ask: (query) => {
-      const bytes = encodeValue(query);
-      const out = new ByteWriter(256);
-      const status = machine.query(bytes, 0, bytes.length, out);
-      const answer = out.buffer.subarray(0, out.position);
-      if (status !== Status.ok) throw new Error(`the query is refused: ${Buffer.from(answer).toString()}`);
-      return decodeOrKeep(answer, 0, answer.length);
-    },
-  };
 }
 
 function add<Name>(total: Map<Name, number>, counts: ReadonlyMap<Name, number>): void {

@@ -304,7 +304,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       // others.
       const callback = command === '' ? 'apply' : `commands.${command}`;
       if (isExhaustion(error)) throw blame(error, { machine: this, callback });
-      noteMistake(this, callback, error, 'request');
+      noteMistake(this, callback, error, 'request', bytes.subarray(start, end));
       out.position = before;
       return this.refuse(
         out,

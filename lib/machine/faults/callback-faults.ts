@@ -38,9 +38,34 @@ export function noteFault(machine: object, callback: string, cost: FaultCost, mi
   );
 }
 
+/** An exception in a callback of a program's machine. */
+export interface CallbackException {
+  readonly machine: Askable;
+  readonly callback: string;
+  readonly error: unknown;
+  /** The command or query, if there is one. Its bytes are valid only while the listener runs. */
+  readonly call: Uint8Array | undefined;
+  readonly stopsNode: boolean;
+}
+
+/** The simulations that are running in this process. Each picks the exceptions of its own machines. */
+export const exceptionListeners: Set<(exception: CallbackException) => void> = new Set();
+
+export function announceException(exception: CallbackException): void {
+  for (const listener of exceptionListeners) if (!isBuiltIn(exception.machine)) listener(exception);
+}
+
 /** Records an exception, unless the cause is the node's storage, which has findings of its own. */
-export function noteThrown(machine: Askable, callback: string, cost: FaultCost, error: unknown): void {
-  if (!isOfStorage(machine, error)) noteFault(machine, callback, cost, `threw ${thrownText(error)}`);
+export function noteThrown(
+  machine: Askable,
+  callback: string,
+  cost: FaultCost,
+  error: unknown,
+  call?: Uint8Array,
+): void {
+  if (isOfStorage(machine, error)) return;
+  noteFault(machine, callback, cost, `threw ${thrownText(error)}`);
+  announceException({ machine, callback, error, call, stopsNode: false });
 }
 
 /** Records an exception that a callback has thrown for one request, unless it is the usual way to refuse that request. */
@@ -49,9 +74,10 @@ export function noteMistake(
   member: string,
   error: unknown,
   cost: 'ignored' | 'request' = 'ignored',
+  call?: Uint8Array,
 ): void {
   const { machine, callback } = blameOf(error) ?? { machine: outer, callback: member };
-  if (!isBuiltIn(machine) && !CommandError.is(error)) noteThrown(machine, callback, cost, error);
+  if (!isBuiltIn(machine) && !CommandError.is(error)) noteThrown(machine, callback, cost, error, call);
 }
 
 export function clearFault(machine: object, callback: string): void {
@@ -62,6 +88,11 @@ export function clearFault(machine: object, callback: string): void {
 export function* faultsIn(machine: Askable): Generator<{ machine: Askable; fault: CallbackFault }> {
   for (const fault of FAULTS.get(machine)?.values() ?? []) yield { machine, fault };
   for (const child of machine[CONTENTS]?.children(true) ?? []) yield* faultsIn(child.machine);
+}
+
+export function containsMachine(outer: Askable, inner: Askable): boolean {
+  const children = outer[CONTENTS]?.children(true) ?? [];
+  return outer === inner || [...children].some(({ machine }) => containsMachine(machine, inner));
 }
 
 /** Whether a machine consists of this package's data types. Their failures are not mistakes of the program. */

@@ -54,11 +54,19 @@ import { pagedPartsOf } from '../paged-parts.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import { type Discard, rangesIn } from './discard-frame.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
-import { blameOf, isExhaustion, isLocalFault, noteMistake } from '../faults/callback-faults.ts';
+import {
+  announceException,
+  blameOf,
+  isExhaustion,
+  isLocalFault,
+  noteMistake,
+} from '../faults/callback-faults.ts';
 import { type Timer, timerOf } from '../faults/guarded-timer.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
 export interface ChangeObserver {
+  /** Called once, before any change. */
+  onStart?(context: MachineContext): void;
   onCommand(command: Uint8Array, status: number, answer: Uint8Array, meta: ApplyMeta): void;
   onTick(meta: TickMeta): void;
   /** The state has been replaced by that of a snapshot. */
@@ -91,7 +99,6 @@ export class MachineChanges implements MachineContext {
   readonly skippedRevisions: SkippedRevisions = new SkippedRevisions();
   /** See `Restored.pending`. */
   pendingRestoration = 0;
-  observer: ChangeObserver | null = null;
   onNamespaceDropped: (namespace: string) => void = () => undefined;
   readonly effects: Effects | null;
   readonly topics: Topics = new Topics();
@@ -99,6 +106,7 @@ export class MachineChanges implements MachineContext {
   readonly #machine: StateMachine;
   readonly #timer: Timer;
   readonly #failure: StateFailure;
+  #observer: ChangeObserver | null = null;
   #features: readonly string[] = [];
   #countsChanges = false;
   #isWithheld = false;
@@ -119,6 +127,15 @@ export class MachineChanges implements MachineContext {
     this.pauses = new TimerPauses(machine);
     this.pauses.listeners.add(() => (this.#dueRevision = -1));
     attach(machine, this, '');
+  }
+
+  get observer(): ChangeObserver | null {
+    return this.#observer;
+  }
+
+  set observer(observer: ChangeObserver | null) {
+    this.#observer = observer;
+    observer?.onStart?.(this);
   }
 
   /** Active features, in the order of their activation. */
@@ -158,7 +175,7 @@ export class MachineChanges implements MachineContext {
     this.restoredRevision = restored.restoredRevision;
     this.pendingRestoration = restored.pending;
     this.effects?.forget();
-    this.observer?.onRestore();
+    this.#observer?.onRestore();
     this.#follow(features);
     // No machine records levels in its snapshots. A part leaves its flags to the snapshots of `combine`, too, but a program
     // may run one alone.
@@ -187,14 +204,14 @@ export class MachineChanges implements MachineContext {
     try {
       status = this.#machine.apply(bytes, start, end, out, change);
       if (this.#isWithheld) return this.#withhold(out, body);
-      this.observer?.onCommand(
+      this.#observer?.onCommand(
         bytes.subarray(start, end),
         status,
         out.buffer.subarray(body, out.position),
         change,
       );
     } catch (error) {
-      throw this.#threw('apply', error);
+      throw this.#threw('apply', error, bytes.subarray(start, end));
     }
     if (!isMachineStatus(status))
       throw this.#fail(`answered with status ${status} in apply. ${wayOut('apply')}`);
@@ -305,7 +322,7 @@ export class MachineChanges implements MachineContext {
       this.effects?.beginChange();
       const meta = { index, timeMs, revision: ++this.revision, newLeader };
       this.#timer.tick(meta, dueMs);
-      this.observer?.onTick(meta);
+      this.#observer?.onTick(meta);
     } catch (error) {
       this.#failure.check();
       throw this.#threw('tick', error);
@@ -400,8 +417,9 @@ export class MachineChanges implements MachineContext {
     }
   }
 
-  #threw(method: string, error: unknown): CordwoodError {
+  #threw(method: string, error: unknown, call?: Uint8Array): CordwoodError {
     const { machine, callback } = blameOf(error) ?? { machine: this.#machine, callback: method };
+    if (!isLocalFault(machine, error)) announceException({ machine, callback, error, call, stopsNode: true });
     const why = isExhaustion(error)
       ? 'Stack and memory differ between nodes, so the other nodes may have had no error. '
       : '';

@@ -150,7 +150,7 @@ export function answerQuery(
     status = askMachine(machine, bytes, start + FRAME_HEADER_BYTES, end, out, asked);
     if (!isMachineStatus(status)) throw new RangeError(`${status} is not a valid status of a machine`);
   } catch (error) {
-    noteMistake(machine, 'query', error, 'request');
+    noteMistake(machine, 'query', error, 'request', bytes.subarray(start + FRAME_HEADER_BYTES, end));
     out.position = header + FRAME_HEADER_BYTES;
     writeText(out, joinReason(`The machine "${machine.name}" threw in query: ${thrownText(error)}`));
     status = Status.badCommand;
