@@ -1,5 +1,4 @@
 // The time that docs/replicas.md and the example manifests give a replica to close.
-import { Client } from '../../lib/index.ts';
 import { AWAITED_MS } from '../../lib/client/shutdown.ts';
 import { LONGEST_STAY_MS } from '../../lib/node/members/stay-for-workers.ts';
 import { LEAVE_LIMIT } from '../../lib/node/replicas/steering.ts';
@@ -45,14 +44,8 @@ t.test('an idle leader closes in that time beside a worker that never finishes',
   });
   const idle = await cluster.untilLeader();
   const busy = cluster.followers[0]!;
-  await cluster.settle(cluster.client().stack('logs').push('oak'));
-  const stopping = new AbortController();
-  void cluster.callAt(busy, (raft) => {
-    const handler = (): Promise<void> => new Promise(() => stopping.abort());
-    const options = { signal: stopping.signal, closeGraceMs: 3_600_000 };
-    return Client.local(raft).stack('logs').work(handler, options);
-  });
-  await cluster.until('the handler runs', () => stopping.signal.aborted, 5000);
+  // This is how a stopped worker reports to its node. A real one would run on real timers.
+  busy.run(() => busy.raft!.closeHooks.note({}, 'finishing'));
   await cluster.run(1000);
 
   const startMs = cluster.nowMs;

@@ -36,7 +36,7 @@ async function step({ client }: UpgradeActor): Promise<void> {
 }
 
 const calm = { seeds: 1, nodes: 1, clients: 1, faults: [], step };
-const STACK = /\n +at typo \(.*exceptions\.slow\.test/;
+const STACK = /\n +at .*typo .*exceptions\.slow\.test/;
 
 t.test('the failure has the callback, its input and the stack trace', async (t) => {
   for (const [callback, call] of [

@@ -9,7 +9,6 @@ type Change = 'nothing' | 'write' | 'refusal' | 'late write' | 'answer';
 
 const book =
   (version: number, change: Change = 'nothing') =>
-  // eslint-disable-next-line @typescript-eslint/explicit-function-return-type -- the tests check the inferred type
   () =>
     defineMachine({
       name: 'book',

@@ -160,18 +160,21 @@ t.test(
   async (t) => {
     const from = (): Shop => shop(1);
     const last = ({ client }: UpgradeActor): Promise<unknown> => client.for<Shop>().send('refund', '1');
+    // Version 1 fails for an order without a coupon.
+    const expectedExceptions = (_: unknown, callback: string): boolean => callback === 'commands.order';
     t.strictSame(
       await simulateUpgrade({
         from,
         to: () => shop(2),
         step,
         last,
+        expectedExceptions,
         seeds: 3,
         expectedErrors: [...faultErrors, 'BAD_COMMAND'],
       }),
       { seeds: 3 },
     );
-    await t.rejects(simulateUpgrade({ from, to: () => shop(2, false), step }), {
+    await t.rejects(simulateUpgrade({ from, to: () => shop(2, false), step, expectedExceptions }), {
       message: /seed 1: .*the command "order" .* differs in key "\d" of "orders".*meta\.version/,
     });
     await t.rejects(simulateUpgrade({ from, to: from, step: async () => undefined }), {
