@@ -1,7 +1,7 @@
+import { removeButton } from '../../server/ui/page/confirmation.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { count } from '../../server/ui/page/format.js';
-import { removeButton } from '../../server/ui/page/names/remove.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
@@ -18,9 +18,8 @@ export const panel = {
 /**
  * @param {Counter} counter
  * @param {readonly string[]} rights
- * @param {(gone: null) => void} onNews
  */
-function openCounter({ name, value }, rights, onNews) {
+function openCounter({ name, value }, rights) {
   openDialog(name, () => [
     h('p', null, `The value was ${count(value)} when the list was loaded.`),
     closeView(
@@ -33,7 +32,6 @@ function openCounter({ name, value }, rights, onNews) {
           action: 'Reset the counter',
           path: `v1/counters/${encodeURIComponent(name)}`,
           done: 'The counter was reset to 0.',
-          onDone: () => onNews(null),
         }),
     ),
   ]);

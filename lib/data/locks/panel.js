@@ -1,9 +1,9 @@
 import { ask } from '../../server/ui/page/api.js';
+import { removeButton } from '../../server/ui/page/confirmation.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, moment } from '../../server/ui/page/format.js';
-import { removeButton } from '../../server/ui/page/names/remove.js';
-import { button } from '../../server/ui/page/widgets.js';
+import { refreshButton } from '../../server/ui/page/views.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
@@ -29,16 +29,14 @@ function waitText(waiting) {
  *
  * @param {Lock} lock
  * @param {readonly string[]} rights
- * @param {(lock: Lock) => void} onNews
  */
-function openLock({ name }, rights, onNews) {
+function openLock({ name }, rights) {
   const path = `v1/locks/${encodeURIComponent(name)}`;
   /** @type {{ waiting: number, holders: readonly Claim[], next: readonly Claim[] } | null} */
   let state = null;
   const load = async () => {
     const { waiting, holders } = await ask(path);
     state = { waiting, holders, next: waiting === 0 ? [] : await nextOf(path) };
-    onNews({ name, holders: holders.length, waiting });
   };
   const takeAway = (/** @type {Claim} */ { owner }) =>
     rights.includes('write') &&
@@ -50,9 +48,8 @@ function openLock({ name }, rights, onNews) {
       action: 'Revoke the lock',
       path: `${path}/${encodeURIComponent(owner)}`,
       done: `${owner} no longer holds the lock.`,
-      onDone: () => void attempt(load),
     });
-  const attempt = openDialog(name, () => [
+  const content = () => [
     state !== null && [
       h('h3', { id: 'holders' }, state.holders.length === 0 ? 'Not held' : 'Held by'),
       claimsView('holders', state.holders, takeAway),
@@ -61,9 +58,9 @@ function openLock({ name }, rights, onNews) {
         claimsView('waiting', state.next),
       ],
     ],
-    closeView(button('Refresh', () => attempt(load))),
-  ]);
-  void attempt(load);
+    closeView(refreshButton()),
+  ];
+  openDialog(name, content, load);
 }
 
 /**
@@ -94,7 +91,7 @@ function claimsView(title, claims, action) {
           h(
             'div',
             null,
-            h('bdi', null, claim.owner),
+            h('div', null, h('bdi', null, claim.owner)),
             claim.value !== null && h('div', null, h('bdi', null, shown(claim.value))),
             h('small', null, `valid until ${moment(claim.endMs, Date.now())} unless renewed`),
           ),

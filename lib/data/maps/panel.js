@@ -1,8 +1,10 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
-import { closeView, openDialog } from '../../server/ui/page/dialog.js';
+import { closeView, openDialog, updateDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { counted } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
+import { readFirst } from '../../server/ui/page/paging.js';
+import { reloadViews } from '../../server/ui/page/views.js';
 import { button } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -22,31 +24,35 @@ const PAGE = 100;
 /** @param {Sized} map */
 function openMap({ name, size }) {
   const path = `v1/maps/${encodeURIComponent(name)}`;
-  /** @type {readonly { key: string }[]} */
-  let entries = [];
-  /** @type {string | null} */
-  let next = '';
+  /** @type {{ items: readonly { key: string }[], hasMore: boolean }} */
+  let entries = { items: [], hasMore: false };
+  let wanted = PAGE;
   /** @type {{ key: string, value: string } | null} */
   let chosen = null;
-  const more = async () => {
-    const query = new URLSearchParams({ after: next ?? '', limit: String(PAGE), values: 'false' });
-    const answer = await ask(`${path}?${query}`);
-    entries = [...entries, ...answer.entries];
-    next = answer.next;
+  const load = async () => {
+    entries = await readFirst(wanted, 'entries', (query) =>
+      ask(`${path}?${new URLSearchParams({ ...query, values: 'false' })}`),
+    );
+    if (chosen !== null) await show(chosen.key);
+  };
+  const showMore = () => {
+    wanted += PAGE;
+    reloadViews();
   };
   const show = async (/** @type {string} */ key) => {
     const answer = ask(`${path}/${encodeURIComponent(key)}`, { read: asText });
     chosen = { key, value: await answer.then(valueOf, messageOf) };
+    updateDialog();
   };
   const entryView = (/** @type {{ key: string }} */ { key }) => {
-    const name = button(h('bdi', null, key), () => attempt(() => show(key)), { class: 'plain' });
+    const name = button(h('bdi', null, key), () => show(key), { class: 'plain' });
     return h('li', { key }, name, chosen?.key === key && valueView(chosen.value));
   };
-  const attempt = openDialog(name, () => [
-    h('p', null, counted(size, 'key')),
-    h('ul', { class: 'keys' }, entries.map(entryView)),
-    next !== null && entries.length > 0 && button(`Next ${PAGE}`, () => attempt(more)),
+  const content = () => [
+    h('p', null, `The map had ${counted(size, 'key')} when the list was loaded.`),
+    h('ul', { class: 'keys' }, entries.items.map(entryView)),
+    entries.hasMore && button(`Next ${PAGE}`, showMore),
     closeView(),
-  ]);
-  void attempt(more);
+  ];
+  openDialog(name, content, load);
 }

@@ -1,7 +1,7 @@
+import { removeButton } from '../../server/ui/page/confirmation.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { bytes as size, counted } from '../../server/ui/page/format.js';
-import { removeButton } from '../../server/ui/page/names/remove.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
@@ -13,7 +13,7 @@ export const panel = {
   path: 'namespaces',
   isForOperators: true,
   facts: ({ bytes, commands }) => `${size(bytes)}, ${counted(commands, 'command')}`,
-  open: ({ name, bytes }, rights, onNews) =>
+  open: ({ name, bytes }, rights) =>
     openDialog(name, () => [
       h('p', null, `The namespace held ${size(bytes)} when the list was loaded.`),
       closeView(
@@ -26,7 +26,6 @@ export const panel = {
             action: 'Drop the namespace',
             path: `v1/namespaces/${encodeURIComponent(name)}`,
             done: 'The namespace was dropped.',
-            onDone: () => onNews(null),
           }),
       ),
     ]),

@@ -1,12 +1,14 @@
+import { act } from '../../server/ui/page/actions.js';
 import { asText, Refused } from '../../server/ui/page/api.js';
-import { whenDialogCloses } from '../../server/ui/page/dialog.js';
+import { confirmedButton, removeButton } from '../../server/ui/page/confirmation.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, duration, moment, jsonTokens } from '../../server/ui/page/format.js';
+import { count, counted, duration, moment, jsonTokens, shortened } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
-import { removeButton } from '../../server/ui/page/names/remove.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
+import { readFirst } from '../../server/ui/page/paging.js';
 import { diagnose } from '../../server/ui/page/queues/diagnosis.js';
-import { askQueue, LONG, openFailures } from '../../server/ui/page/queues/failures.js';
+import { askQueue, jobsWere, LONG, openFailures } from '../../server/ui/page/queues/failures.js';
+import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
 import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
 /** @import { Content } from '../../server/ui/page/element.js' */
@@ -19,7 +21,8 @@ import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 /** @typedef {Readonly<Record<string, number | undefined>>} Settings */
 /** @typedef {Named & Readonly<Record<'waiting' | 'taken' | 'started' | 'maxTaken' | 'perMinute', number>> & { readonly paused?: true }} Group */
 /** @typedef {Omit<JobDetails, 'attempts' | 'omittedAttempts'>} Job */
-/** @typedef {{ text: string, isId: boolean, jobs: readonly Job[], next: Record<string, number | null> }} Found */
+/** @typedef {{ text: string, fields: readonly ('id' | 'key' | 'group')[] }} Search */
+/** @typedef {{ search: Search, jobs: readonly Job[], hasMore: boolean }} Found */
 
 /** @type {Kind<Queue>} */
 export const panel = { title: 'Queues', path: 'queues', facts, open: openQueue, follow, hasReasons: true };
@@ -41,6 +44,7 @@ const OUTCOMES = {
   givenBack: 'Returned to the queue',
 };
 const PAGE = 20;
+const NOTHING = { items: [], hasMore: false };
 const MAX_PROGRESS_SHOWN = 80;
 
 /** @param {Queue} queue */
@@ -65,7 +69,7 @@ function follow(name, query, rights) {
     taken: 0,
     failed: 0,
   };
-  openQueue(queue, rights, () => undefined, query);
+  openQueue(queue, rights, query);
 }
 
 /**
@@ -74,10 +78,9 @@ function follow(name, query, rights) {
  *
  * @param {Queue} queue
  * @param {readonly string[]} rights
- * @param {(queue: Queue | null) => void} onNews
  * @param {URLSearchParams} [linked]
  */
-function openQueue({ name, namespace }, rights, onNews, linked) {
+function openQueue({ name, namespace }, rights, linked) {
   const place = { type: 'queues', name, ...(namespace !== undefined && { namespace }) };
   const ask = (/** @type {string} */ part, options = {}) => askQueue(place, part, options);
   const pathOf = (/** @type {string} */ part) =>
@@ -87,108 +90,117 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
   /** @type {Content} */
   let diagnosis = null;
   const mayWrite = rights.includes('write');
-  /** @type {(Queue & { readonly settings: Settings }) | null} */
-  let queue = null;
+  /**
+   * What the user has asked to see. The variables below it hold what has been loaded.
+   *
+   * @type {{ state: State | null, search: Search | null, jobs: number, groups: number, chosenId: number | null }}
+   */
+  const wanted = { state: null, search: null, jobs: PAGE, groups: PAGE, chosenId: null };
+  if (jobId) wanted.search = { text: jobId, fields: ['id'] };
+  else if (sought) wanted.search = searchFor(sought);
+  /** @type {(Queue & { readonly settings: Settings }) | null | undefined} null if it does not exist */
+  let queue;
   /** @type {State} */
   let shown = 'waiting';
-  /** @type {{ readonly jobs: readonly Job[], readonly next: number | null }} */
-  let page = { jobs: [], next: null };
-  /** @type {{ readonly groups: readonly Group[], readonly next: string | null }} */
-  let groups = { groups: [], next: null };
+  /** @type {{ readonly items: readonly Job[], readonly hasMore: boolean }} */
+  let page = NOTHING;
+  /** @type {{ readonly items: readonly Group[], readonly hasMore: boolean }} */
+  let groups = NOTHING;
   /** @type {number | undefined} when the oldest waiting job was pushed */
   let oldestMs;
   /** @type {{ readonly job: JobDetails, readonly value: string } | null} */
   let chosen = null;
   /** @type {Found | null} */
   let found = null;
-  /** The job that the next click removes. */
-  let doomed = 0;
 
-  const moreJobs = async () => {
-    const { jobs, next } = await ask(`jobs?state=${shown}&limit=${PAGE}&after=${page.next}`);
-    page = { jobs: [...page.jobs, ...jobs], next };
+  const want = (/** @type {Partial<typeof wanted>} */ more) => {
+    Object.assign(wanted, more);
+    reloadViews();
   };
-  const moreGroups = async () => {
-    const more = await ask(`groups?limit=${PAGE}&after=${encodeURIComponent(groups.next ?? '')}`);
-    groups = { groups: [...groups.groups, ...more.groups], next: more.next };
-  };
-  const load = async (state = shown) => {
-    const parts = ['', `jobs?state=${state}&limit=${PAGE}`, `groups?limit=${PAGE}`, 'jobs?limit=1'];
-    const answers = await Promise.all(parts.map((part) => ask(part)));
-    if (!jobId) diagnosis = await diagnose(place, answers[0].failed);
-    [queue, page, groups] = answers;
-    oldestMs = answers[3].jobs[0]?.pushedMs;
-    shown = state;
-    onNews(queue);
-  };
-  /** @returns {Promise<State>} the state whose jobs say most about what is wrong */
-  const worstState = async () => {
-    const [counts, delayed] = await Promise.all([ask(''), ask(`jobs?state=delayed&limit=${PAGE}`)]);
+  const wantSearch = (/** @type {Search | null} */ search) => want({ search, jobs: PAGE, chosenId: null });
+  const askPart = (/** @type {string} */ part, /** @type {Record<string, string>} */ query, options = {}) =>
+    ask(`${part}?${new URLSearchParams(query)}`, options);
+  /**
+   * @param {Queue} counts
+   * @returns {Promise<State>} the state whose jobs say most about what is wrong
+   */
+  const worstState = async (counts) => {
     if (counts.failed > 0) return 'failed';
+    const delayed = await ask(`jobs?state=delayed&limit=${PAGE}`);
     if (delayed.jobs.some((/** @type {Job} */ { reason }) => reason !== undefined)) return 'delayed';
     return STATES.find(([state]) => counts[state] > 0)?.[0] ?? 'waiting';
   };
-  const show = async (/** @type {number} */ id) => {
-    const answer = await ask(`jobs/${id}/attempts`, { read: asText });
-    chosen = { job: JSON.parse(answer), value: valueIn(answer) };
+  /** @returns {Promise<Found>} */
+  const find = async (/** @type {Search} */ search) => {
+    const { text, fields } = search;
+    const byField = async (/** @type {Search['fields'][number]} */ one) => {
+      if (one !== 'id')
+        return readFirst(wanted.jobs, 'jobs', (query) => askPart('find', { [one]: text, ...query }, LONG));
+      const job = /^[1-9]\d{0,14}$/.test(text)
+        ? await ask(`jobs/${text}/attempts`).catch(unlessMissing)
+        : null;
+      return job === null ? NOTHING : { items: [job], hasMore: false };
+    };
+    const lists = await Promise.all(fields.map(byField));
+    const jobs = [...new Map(lists.flatMap(({ items }) => items).map((job) => [job.id, job])).values()];
+    if (jobs.length === 1 && search !== found?.search) wanted.chosenId = jobs[0].id;
+    return { search, jobs, hasMore: lists.some(({ hasMore }) => hasMore) };
   };
-  /** Looks for `text` as an id, and as each field of `next` that has further jobs. */
-  const search = async (
-    /** @type {string} */ text,
-    /** @type {Found['next']} */ next = { key: 0, group: 0 },
-    /** @type {readonly Job[]} */ before = [],
-  ) => {
-    const fields = Object.keys(next).filter((one) => next[one] !== null);
-    const byField = (/** @type {string} */ one) =>
-      ask(`find?${one}=${encodeURIComponent(text)}&after=${next[one]}&limit=${PAGE}`, LONG);
-    const [byId, ...pages] = await Promise.all([
-      before.length === 0 && /^[1-9]\d{0,14}$/.test(text)
-        ? ask(`jobs/${text}/attempts`).catch(unlessMissing)
-        : [],
-      ...fields.map(byField),
+  const readChosen = async () => {
+    if (wanted.chosenId === null) return null;
+    const answer = await ask(`jobs/${wanted.chosenId}/attempts`, { read: asText }).catch(unlessMissing);
+    return answer && { job: JSON.parse(answer), value: valueIn(answer) };
+  };
+  const loadJobs = async () => {
+    const results = wanted.search && (await find(wanted.search));
+    [found, chosen] = [results, await readChosen()];
+  };
+  const load = async () => {
+    const counts = await ask('').catch(unlessMissing);
+    if (counts === null) {
+      queue = null;
+      return;
+    }
+    const state = (wanted.state ??= await worstState(counts));
+    const answers = await Promise.all([
+      readFirst(wanted.jobs, 'jobs', (query) => askPart('jobs', { state, ...query })),
+      readFirst(wanted.groups, 'groups', (query) => askPart('groups', query)),
+      diagnose(place, counts.failed),
+      ask('jobs?limit=1'),
     ]);
-    const all = new Map([before, byId, ...pages.map(({ jobs }) => jobs)].flat().map((job) => [job.id, job]));
-    found = {
-      text,
-      isId: Object.keys(next).length === 0,
-      jobs: [...all.values()],
-      next: Object.fromEntries(fields.map((one, i) => [one, pages[i].next])),
-    };
-    chosen = null;
-    if (all.size === 1) await show([...all.keys()][0]);
+    await loadJobs();
+    [page, groups, diagnosis] = answers;
+    [queue, shown, oldestMs] = [counts, state, answers[3].jobs[0]?.pushedMs];
   };
-  const refresh = async () => {
-    await load();
-    if (found !== null) await search(found.text, found.isId ? {} : undefined);
-  };
-  const change = async (/** @type {string} */ part, /** @type {string} */ method, body = {}) => {
-    await ask(part, method === 'POST' ? { ...LONG, method, body } : { method });
-    await refresh();
-  };
-  const action = (
-    /** @type {Parameters<typeof button>[0]} */ text,
-    /** @type {() => Promise<void>} */ run,
-    props = {},
-  ) => {
-    const onclick = () => {
-      doomed = 0;
-      return attempt(run);
-    };
-    return button(text, onclick, props);
-  };
+  const post = (/** @type {string} */ part, body = {}) => ask(part, { ...LONG, method: 'POST', body });
+  /**
+   * @param {string} text
+   * @param {Parameters<typeof post>} request
+   * @param {(answer: any) => string} done
+   * @param {string} [label]
+   */
+  const action = (text, request, done, label) =>
+    button(text, () => act(() => post(...request).then(done)), { 'aria-label': label });
 
-  /** A job cannot be brought back, so this takes two clicks. */
   const removal = (/** @type {Job} */ { id, state }) => {
-    const verb = state === 'taken' ? 'Cancel' : 'Discard';
-    if (doomed !== id)
-      return action(verb, async () => void (doomed = id), { 'aria-label': `${verb} job ${id}` });
-    const remove = () =>
-      state === 'taken' ? change('cancel', 'POST', { id }) : change(`jobs/${id}`, 'DELETE');
-    return action(`${verb} job ${id} permanently`, remove, { class: 'danger' });
+    const isRunning = state === 'taken';
+    const verb = isRunning ? 'Cancel' : 'Discard';
+    return confirmedButton(
+      `${verb} …`,
+      {
+        title: `${verb} job ${id} of ${name}`,
+        warning: `${isRunning ? 'A worker is running this job. ' : ''}The job cannot be recovered.`,
+        action: `${verb} job ${id} permanently`,
+        done: `Job ${id} was ${isRunning ? 'cancelled' : 'discarded'}.`,
+      },
+      () => (isRunning ? post('cancel', { id }) : ask(`jobs/${id}`, { method: 'DELETE' })),
+      { 'aria-label': `${verb} job ${id}` },
+    );
   };
 
   const jobView = (/** @type {Job} */ job) => {
     const { id, reason, stack } = job;
+    const isChosen = chosen?.job.id === id;
     return h(
       'li',
       { key: id },
@@ -199,7 +211,7 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
           'p',
           null,
           h('a', { href: linkTo({ job: String(id) }) }, h('strong', null, `Job ${id}`)),
-          reason !== undefined && [': ', h('bdi', null, reason)],
+          reason !== undefined && [': ', h('bdi', null, isChosen ? reason : shortened(reason))],
         ),
         h(
           'small',
@@ -211,20 +223,27 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
         ),
       ),
       buttons(
-        // The button stays, so that a double click does not hit the next one.
         !jobId &&
-          (chosen?.job.id === id
-            ? action('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
-            : action('Show', () => show(id), { 'aria-label': `Show job ${id}` })),
+          button(isChosen ? 'Hide' : 'Show', () => want({ chosenId: isChosen ? null : id }), {
+            'aria-label': `${isChosen ? 'Hide' : 'Show'} job ${id}`,
+          }),
         mayWrite &&
           job.state === 'failed' &&
-          action('Retry', () => change('failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
+          action(
+            'Retry',
+            ['failed/retry', { id }],
+            ({ retried }) => `Job ${id} was ${retried > 0 ? '' : 'not '}retried.`,
+            `Retry job ${id}`,
+          ),
         mayWrite &&
           job.state === 'delayed' &&
           job.untilMs !== undefined &&
-          action('Run now', () => change('delayed/promote', 'POST', { id }), {
-            'aria-label': `Run job ${id} now`,
-          }),
+          action(
+            'Run now',
+            ['delayed/promote', { id }],
+            ({ promoted }) => `Job ${id} ${promoted > 0 ? 'was made available' : 'was no longer delayed'}.`,
+            `Run job ${id} now`,
+          ),
         mayWrite && job.state !== 'done' && removal(job),
       ),
       chosen?.job.id === id && [
@@ -240,7 +259,7 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
     h(
       'li',
       { key: state },
-      action(text, () => ((found = null), load(state)), {
+      button(text, () => want({ state, search: null, jobs: PAGE }), {
         class: 'plain',
         'aria-pressed': String(found === null && state === shown),
       }),
@@ -250,11 +269,12 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
       h('span', null, count(queue?.[state] ?? 0)),
     );
 
-  const foundView = (/** @type {Found} */ { text, isId, jobs, next }) => [
+  const moreJobs = () => button(`Next ${PAGE}`, () => want({ jobs: wanted.jobs + PAGE }));
+  const foundView = (/** @type {Found} */ { search: { text }, jobs, hasMore }) => [
     h(
       'h3',
-      { id: 'found', hidden: isId },
-      h('a', { href: linkTo({ [isId ? 'job' : 'find']: text }) }, 'Results for ', h('bdi', null, text)),
+      { id: 'found', hidden: Boolean(jobId) },
+      h('a', { href: linkTo({ [jobId ? 'job' : 'find']: text }) }, 'Results for ', h('bdi', null, text)),
     ),
     jobs.length === 0
       ? h(
@@ -265,56 +285,53 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
           '.',
         )
       : h('ul', { class: 'names jobs', 'aria-labelledby': 'found' }, jobs.map(jobView)),
-    Object.values(next).some((after) => after !== null) &&
-      buttons(action(`Next ${PAGE}`, () => search(text, next, jobs))),
+    hasMore && buttons(moreJobs()),
   ];
 
   const groupItem = (/** @type {Group} */ group) => {
     const verb = group.paused ? 'Resume' : 'Pause';
-    const toggle = () => change(verb.toLowerCase(), 'POST', { group: group.name });
+    const done = () => `The group ${group.name} was ${group.paused ? 'resumed' : 'paused'}.`;
     return h(
       'li',
       { key: group.name },
-      action(h('bdi', null, group.name), () => search(group.name, { group: 0 }), { class: 'plain' }),
+      button(h('bdi', null, group.name), () => wantSearch({ text: group.name, fields: ['group'] }), {
+        class: 'plain',
+      }),
       h('span', null, groupText(group)),
-      mayWrite && action(verb, toggle, { 'aria-label': `${verb} group ${group.name}` }),
+      mayWrite &&
+        action(verb, [verb.toLowerCase(), { group: group.name }], done, `${verb} group ${group.name}`),
     );
   };
 
   const confirmation = { expected: name, label: 'Type the name of the queue to continue' };
-  const byReason = () => {
-    openFailures(place, mayWrite);
-    whenDialogCloses(() => attempt(refresh));
-  };
-  const queueView = () => [
-    diagnosis,
-    queue !== null && [
-      h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
-      h('p', { class: 'small' }, settingsText(queue.settings)),
-      form(
-        { role: 'search', class: 'search', key: 'search' },
-        (data) =>
-          attempt(async () =>
-            data.get('job') === '' ? void (found = null) : search(String(data.get('job'))),
-          ),
-        field('job-search', 'Job ID, key or group', { name: 'job' }),
-        h('button', null, 'Find'),
-      ),
-    ],
+  const queueView = (/** @type {Settings} */ settings) => [
+    h('div', { hidden: !diagnosis }, diagnosis),
+    h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
+    h('p', { class: 'small' }, settingsText(settings)),
+    form(
+      { role: 'search', class: 'search', key: 'search' },
+      (data) => wantSearch(data.get('job') === '' ? null : searchFor(String(data.get('job')))),
+      field('job-search', 'Job ID, key or group', { name: 'job' }),
+      h('button', null, 'Find'),
+    ),
     found !== null && foundView(found),
     found === null &&
-      page.jobs.length > 0 && [
+      page.items.length > 0 && [
         h('h3', { id: 'jobs' }, STATES.find(([state]) => state === shown)?.[2]),
-        h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
+        h('ul', { key: 'jobs', class: 'names jobs', 'aria-labelledby': 'jobs' }, page.items.map(jobView)),
         buttons(
-          page.next !== null && action(`Next ${PAGE}`, moreJobs),
-          shown === 'failed' && button('Group by reason', byReason),
+          page.hasMore && moreJobs(),
+          shown === 'failed' && button('Group by reason', () => openFailures(place, mayWrite)),
           mayWrite &&
             shown === 'delayed' &&
-            action('Run all retries now', () => change('delayed/promote', 'POST', { onlyRetries: true })),
+            action('Run all retries now', ['delayed/promote', { onlyRetries: true }], ({ promoted }) =>
+              jobsWere(promoted, 'made available'),
+            ),
           mayWrite &&
             shown === 'failed' && [
-              action('Retry all failed jobs', () => change('failed/retry', 'POST')),
+              action('Retry all failed jobs', ['failed/retry'], ({ retried }) =>
+                jobsWere(retried, 'retried'),
+              ),
               removeButton('Discard all failed jobs …', {
                 ...confirmation,
                 title: `Discard the failed jobs of ${name}`,
@@ -322,15 +339,14 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
                 action: 'Discard the jobs',
                 path: pathOf('/failed'),
                 done: 'The failed jobs were discarded.',
-                onDone: () => void attempt(refresh),
               }),
             ],
         ),
       ],
-    groups.groups.length > 0 && [
+    groups.items.length > 0 && [
       h('h3', { id: 'groups' }, 'Groups'),
-      h('ul', { class: 'names groups', 'aria-labelledby': 'groups' }, groups.groups.map(groupItem)),
-      groups.next !== null && action(`Next ${PAGE} groups`, moreGroups),
+      h('ul', { class: 'names groups', 'aria-labelledby': 'groups' }, groups.items.map(groupItem)),
+      groups.hasMore && button(`Next ${PAGE} groups`, () => want({ groups: wanted.groups + PAGE })),
     ],
     buttons(
       mayWrite &&
@@ -341,32 +357,28 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
           action: 'Drop the queue',
           path: pathOf(''),
           done: 'The queue was dropped.',
-          onDone: () => {
-            onNews(null);
-            location.hash = '';
-          },
         }),
-      action('Refresh', refresh),
+      refreshButton(),
     ),
   ];
   const parent = { title: name, link: linkTo(sought ? { find: sought } : {}) };
-  /** @type {ReturnType<typeof openPage>} */
-  const attempt = jobId
-    ? openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, () => [
-        found !== null && foundView(found),
-        buttons(action('Refresh', refresh)),
-      ])
-    : openPage(parent, queueView);
-  void attempt(async () => {
-    if (jobId) return search(jobId, {});
-    await load(await worstState());
-    if (sought) await search(sought);
-  });
+  const missingView = () => [h('p', null, 'This queue does not exist.'), buttons(refreshButton())];
+  const jobPageView = () => [found !== null && foundView(found), buttons(refreshButton())];
+  if (jobId) openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, jobPageView, loadJobs);
+  else openPage(parent, () => (queue === null ? missingView() : queue && queueView(queue.settings)), load);
+}
+
+/**
+ * @param {string} text
+ * @returns {Search}
+ */
+function searchFor(text) {
+  return { text, fields: ['id', 'key', 'group'] };
 }
 
 /** @param {unknown} error */
 function unlessMissing(error) {
-  if (error instanceof Refused && error.code === 'NOT_FOUND') return [];
+  if (error instanceof Refused && error.code === 'NOT_FOUND') return null;
   throw error;
 }
 

@@ -1,99 +1,109 @@
 import { asText, ask, messageOf, Refused } from '../../server/ui/page/api.js';
-import { closeView, openDialog, updateDialog, whenDialogCloses } from '../../server/ui/page/dialog.js';
+import { removeButton } from '../../server/ui/page/confirmation.js';
+import { closeView, openDialog, updateDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, indented } from '../../server/ui/page/format.js';
+import { count, counted, indented, time } from '../../server/ui/page/format.js';
 import { valueView } from '../../server/ui/page/names/names.js';
-import { removeButton } from '../../server/ui/page/names/remove.js';
+import { pageLink } from '../../server/ui/page/page.js';
 import { Pile } from '../../server/ui/page/stacks/pile.js';
 import { stackPath } from '../../server/ui/page/stacks/stack-calls.js';
 import { clearStackForm, stackForm } from '../../server/ui/page/stacks/stack-form.js';
 import { rangePath, valuesIn } from '../../server/ui/page/stacks/stack-values.js';
-import { readStackWork, stackWorkView } from '../../server/ui/page/stacks/stack-work.js';
+import {
+  foldTaken,
+  isIncomplete,
+  readStackWork,
+  stackWorkView,
+} from '../../server/ui/page/stacks/stack-work.js';
+import { refreshButton } from '../../server/ui/page/views.js';
 import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 /** @import { StackWork } from '../../server/ui/page/stacks/stack-work.js' */
 
-/** @typedef {Named & { readonly size: number }} Sized */
+/** @typedef {Named & { readonly size: number, readonly taken?: number }} Sized */
 
 /** @type {Kind<Sized>} */
 export const panel = {
   title: 'Stacks',
   isFirst: true,
   path: 'stacks',
-  facts: ({ size }) => counted(size, 'value'),
-  open: openStack,
-  follow: followLink,
+  facts: ({ size, taken = 0 }) => counted(size, 'value') + (taken > 0 ? `, ${count(taken)} in progress` : ''),
+  fold: foldTaken,
+  // The dialog has an address, so that Back returns to it from a link.
+  open: ({ name }) => location.assign(pageLink('stacks', { name })),
+  follow: (name, _query, rights) => openStack(name, rights),
 };
 
 const PAGE = 20;
 const POLL_MS = 500;
+const RECOUNT_MS = 2_000;
 const STATUS_TIMEOUT_MS = 4_000;
 /** Stands for the log if the user may not see the node's status. The pile then changes only after the user's own actions. */
 const HIDDEN_LOG = { commitIndex: 0, leader: 0 };
 
 let openings = 0;
 
-/** @typedef {{ start: number, values: string[], next: string | null }} Page */
+/** @typedef {{ start: number, values: string[], next: string | null, readMs: number }} Page */
+/** @typedef {{ commitIndex: number, leader: number | null }} Progress */
 
 /**
  * @param {string} name
- * @param {URLSearchParams} _query
  * @param {readonly string[]} rights
  */
-function followLink(name, _query, rights) {
-  const link = location.hash;
-  openStack({ name }, rights, () => undefined);
-  // Otherwise the same link could not be followed again.
-  whenDialogCloses(() => location.hash === link && location.replace('#names'));
-}
-
-/**
- * @param {Named} stack
- * @param {readonly string[]} rights
- * @param {(stack: Sized | null) => void} onNews
- */
-function openStack({ name }, rights, onNews) {
+function openStack(name, rights) {
   clearStackForm();
-  /** @type {number | null | undefined} */
-  let size;
-  const pile = new Pile(rights.includes('admin'), () => {
-    if (pile.size !== size) {
-      size = pile.size;
-      onNews(typeof size === 'number' ? { name, size } : null);
-    }
-    updateDialog();
-  });
+  const pile = new Pile(rights.includes('admin'), updateDialog);
   /** @type {StackWork | null} */
   let work = null;
-  const refresh = async () => {
-    pile.invalidate();
-    work = await readStackWork(name);
+  /** The latest count of the workers. Its index is null if the page did not know the log at that time. */
+  let counting = { index: /** @type {number | null} */ (null), startedMs: 0, isPending: false };
+  const countWork = async (/** @type {number | null} */ index) => {
+    counting = { index, startedMs: Date.now(), isPending: true };
+    const own = counting;
+    const found = await readStackWork(name);
+    own.isPending = false;
+    if (own === counting) work = found;
     updateDialog();
+  };
+  const onProgress = (/** @type {Progress | null} */ progress) => {
+    pile.follow(name, progress);
+    if (progress === null || progress.leader === null) return;
+    if (counting.isPending || Date.now() - counting.startedMs < RECOUNT_MS) return;
+    if (progress.commitIndex !== counting.index || (work !== null && isIncomplete(work)))
+      void countWork(progress.commitIndex);
   };
   /** @type {Page | null} */
   let page = null;
   /**
-   * Why the last page could not be read. The top of the dialog, where other errors appear, may have scrolled out of view.
+   * Why the last page could not be read.
    *
    * @type {string | null}
    */
   let fault = null;
-  const turnTo = (/** @type {number} */ start, after = '') =>
-    attempt(async () => {
-      try {
-        page = await pageOf(name, start, after);
-        clearStackForm();
-        fault = null;
-      } catch (error) {
-        if (page === null) throw error;
-        fault = messageOf(error);
-      }
-    }).then(() => {
-      // The message pushes the buttons down.
-      document.querySelector('dialog .fault + .buttons')?.scrollIntoView({ block: 'center' });
-    });
-  const pageView = (/** @type {Page} */ { start, values, next }) => [
+  const readPage = async (/** @type {number} */ start, after = '') => {
+    try {
+      page = await pageOf(name, start, after);
+      fault = null;
+    } catch (error) {
+      if (error instanceof Refused && error.code === 'NOT_FOUND') page = null;
+      fault = messageOf(error);
+    }
+    updateDialog();
+  };
+  const turnTo = async (/** @type {number} */ start, after = '') => {
+    clearStackForm();
+    await readPage(start, after);
+    // The message pushes the buttons down.
+    document.querySelector('dialog > .fault + .buttons')?.scrollIntoView({ block: 'center' });
+  };
+  const load = async () => {
+    pile.invalidate();
+    fault = null;
+    await Promise.all([countWork(null), page !== null && readPage(0)]);
+  };
+  const pageView = (/** @type {Page} */ { start, values, next, readMs }) => [
+    h('p', { class: 'small' }, `Listed at ${time(readMs)}.`),
     values.map((text, i) => [h('p', null, `Index ${count(start + i)}`), valueView(text)]),
     faultView(fault),
     buttons(
@@ -101,25 +111,16 @@ function openStack({ name }, rights, onNews) {
       next !== null && button('Next page', () => turnTo(start + values.length, next)),
     ),
   ];
-  const onWrite = async () => {
-    pile.invalidate();
-    // The result of the write already says if the cluster is unavailable, or the stack is gone.
-    /** @type {Sized | null} */
-    const stack = await ask(stackPath(name)).catch(() => null);
-    if (stack === null) return;
-    page = null;
-    onNews(stack);
-    updateDialog();
-  };
   const id = `stack-dialog-${++openings}`;
-  /** @type {ReturnType<typeof openDialog>} */
-  const attempt = openDialog(name, () => [
-    h('div', { key: name, id }, stackForm('dialog-stack', pile.view(), { name, onWrite })),
+  const content = () => [
+    h('div', { key: name, id }, stackForm('dialog-stack', pile.view(), { stack: name })),
     h('div', null, work !== null && stackWorkView(work)),
-    buttons(button('Refresh', refresh), page === null && button('Show all values', () => turnTo(0))),
+    page === null && faultView(fault),
+    buttons(refreshButton(), page === null && button('Show all values', () => turnTo(0))),
     page !== null && pageView(page),
     closeView(
       rights.includes('write') &&
+        pile.size !== null &&
         removeButton('Drop this stack …', {
           title: `Drop ${name}`,
           warning: 'The stack and all its values will be deleted permanently.',
@@ -128,22 +129,20 @@ function openStack({ name }, rights, onNews) {
           action: 'Drop the stack',
           path: stackPath(name),
           done: 'The stack was dropped.',
-          onDone: () => onNews(null),
         }),
     ),
-  ]);
-  void refresh();
-  void followLog(pile, name, () => document.getElementById(id) !== null);
+  ];
+  openDialog(name, content, load);
+  void followLog(onProgress, () => document.getElementById(id) !== null);
 }
 
 /**
- * Keeps a pile current. The node reports its status without asking other nodes.
+ * Reports the progress of the log. The node reports its status without asking other nodes.
  *
- * @param {Pile} pile
- * @param {string} name
+ * @param {(progress: Progress | null) => void} onProgress gets null if the node is not responding
  * @param {() => boolean} isOpen
  */
-async function followLog(pile, name, isOpen) {
+async function followLog(onProgress, isOpen) {
   let isDenied = false;
   const progressOf = () =>
     ask('v1/status', { timeoutMs: STATUS_TIMEOUT_MS }).catch((error) => {
@@ -151,7 +150,7 @@ async function followLog(pile, name, isOpen) {
       return isDenied ? HIDDEN_LOG : null;
     });
   while (isOpen()) {
-    if (!document.hidden) pile.follow(name, isDenied ? HIDDEN_LOG : await progressOf());
+    if (!document.hidden) onProgress(isDenied ? HIDDEN_LOG : await progressOf());
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
@@ -166,5 +165,5 @@ async function pageOf(name, start, after) {
   /** @type {string} */
   const answer = await ask(rangePath(name, { after, limit: String(PAGE) }), { read: asText });
   const { next } = JSON.parse(answer);
-  return { start, next, values: valuesIn(answer).map((json) => indented(json)) };
+  return { start, next, readMs: Date.now(), values: valuesIn(answer).map((json) => indented(json)) };
 }

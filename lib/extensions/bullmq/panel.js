@@ -1,10 +1,13 @@
+import { act } from '../../server/ui/page/actions.js';
 import { Refused } from '../../server/ui/page/api.js';
-import { whenDialogCloses } from '../../server/ui/page/dialog.js';
+import { confirmedButton } from '../../server/ui/page/confirmation.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, indented, moment } from '../../server/ui/page/format.js';
+import { count, counted, indented, moment, shortened } from '../../server/ui/page/format.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
+import { readFirst } from '../../server/ui/page/paging.js';
 import { diagnose } from '../../server/ui/page/queues/diagnosis.js';
 import { askQueue, openFailures } from '../../server/ui/page/queues/failures.js';
+import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
 import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
 /** @import { Content } from '../../server/ui/page/element.js' */
@@ -57,14 +60,22 @@ function openQueue(queue, mayWrite) {
   let shown = 'failed';
   /** @type {Content} */
   let diagnosis = null;
-  const load = async (state = shown, /** @type {readonly JobRow[]} */ before = []) => {
+  /** @type {{ state: string | undefined, jobs: number }} */
+  let wanted = { state: undefined, jobs: PAGE };
+  const want = (/** @type {string} */ state, /** @type {number} */ jobs) => {
+    wanted = { state, jobs };
+    reloadViews();
+  };
+  const load = async () => {
     /** @type {JobPage} */
-    const { counts, jobs } = await askQueue(
-      queue,
-      `jobs?state=${state}&start=${before.length}&limit=${PAGE}`,
-    );
-    if (before.length === 0) diagnosis = await diagnose(queue, counts['failed'] ?? 0);
-    page = { counts, jobs: [...before, ...jobs] };
+    const { counts } = await askQueue(queue, 'jobs?limit=1');
+    const state = (wanted.state ??= STATES.find(([one]) => (counts[one] ?? 0) > 0)?.[0] ?? shown);
+    const { items } = await readFirst(wanted.jobs, 'jobs', async ({ after = '0', limit }) => {
+      const { jobs } = await askQueue(queue, `jobs?state=${state}&start=${after}&limit=${limit}`);
+      return { jobs, next: jobs.length < Number(limit) ? null : Number(after) + jobs.length };
+    });
+    diagnosis = await diagnose(queue, counts['failed'] ?? 0);
+    page = { counts, jobs: items };
     shown = state;
   };
   const countOf = (/** @type {string} */ state) => page?.counts[state] ?? 0;
@@ -72,7 +83,7 @@ function openQueue(queue, mayWrite) {
     h(
       'li',
       { key: state },
-      button(text, () => attempt(() => load(state)), {
+      button(text, () => want(state, PAGE), {
         class: 'plain',
         'aria-pressed': String(state === shown),
       }),
@@ -93,16 +104,12 @@ function openQueue(queue, mayWrite) {
             { href: pageLink('bullmq', queue, { job: job.id }) },
             h('strong', null, 'Job ', h('bdi', null, job.id)),
           ),
-          job.reason !== undefined && [': ', h('bdi', null, job.reason)],
+          job.reason !== undefined && [': ', h('bdi', null, shortened(job.reason))],
         ),
         h('small', null, h('bdi', null, factsOf(job))),
       ),
     );
-  const byReason = () => {
-    openFailures(queue, mayWrite);
-    whenDialogCloses(() => attempt(load));
-  };
-  const attempt = openPage(
+  openPage(
     { title: queue.name, link: pageLink('bullmq', queue) },
     () =>
       page !== null && [
@@ -116,18 +123,13 @@ function openQueue(queue, mayWrite) {
         ),
         h('ul', { class: 'names jobs', 'aria-label': 'Jobs' }, page.jobs.map(rowView)),
         buttons(
-          page.jobs.length < countOf(shown) &&
-            button(`Next ${PAGE}`, () => attempt(() => load(shown, page?.jobs))),
-          countOf('failed') > 0 && button('Group by reason', byReason),
-          button('Refresh', () => attempt(load)),
+          page.jobs.length < countOf(shown) && button(`Next ${PAGE}`, () => want(shown, wanted.jobs + PAGE)),
+          countOf('failed') > 0 && button('Group by reason', () => openFailures(queue, mayWrite)),
+          refreshButton(),
         ),
       ],
+    load,
   );
-  void attempt(async () => {
-    await load();
-    const [first = shown] = STATES.find(([state]) => countOf(state) > 0) ?? [];
-    if (first !== shown) await load(first);
-  });
 }
 
 /**
@@ -139,18 +141,25 @@ function openJob(queue, id, mayWrite) {
   const path = `jobs/${encodeURIComponent(id)}`;
   /** @type {ShownJob | null | undefined} null if there is none */
   let job;
-  let isDoomed = false;
   const load = async () => {
-    isDoomed = false;
     job = await askQueue(queue, path).catch((error) => {
       if (error instanceof Refused && error.code === 'NOT_FOUND') return null;
       throw error;
     });
   };
-  const change = (/** @type {string} */ part, /** @type {object} */ options) => () =>
-    attempt(() => askQueue(queue, part, options).then(load));
+  const retry = () =>
+    act(async () => {
+      await askQueue(queue, 'failed/retry', { method: 'POST', body: { id } });
+      return `Job ${id} was retried.`;
+    });
+  const discarding = {
+    title: `Discard job ${id} of ${queue.name}`,
+    warning: 'The job cannot be recovered.',
+    action: 'Discard the job permanently',
+    done: `Job ${id} was discarded.`,
+  };
   const parent = { title: queue.name, link: pageLink('bullmq', queue) };
-  const attempt = openPage(
+  openPage(
     { title: `Job ${id}`, link: pageLink('bullmq', queue, { job: id }), parent },
     () => [
       job === null &&
@@ -174,20 +183,15 @@ function openJob(queue, id, mayWrite) {
         textView('Options', indented(job.options)),
       ],
       buttons(
-        mayWrite &&
-          job?.state === 'failed' &&
-          button('Retry', change('failed/retry', { method: 'POST', body: { id } })),
-        // A job cannot be brought back, so this takes two clicks.
+        mayWrite && job?.state === 'failed' && button('Retry', retry),
         mayWrite &&
           job &&
-          (isDoomed
-            ? button('Discard the job permanently', change(path, { method: 'DELETE' }), { class: 'danger' })
-            : button('Discard …', () => attempt(async () => void (isDoomed = true)))),
-        button('Refresh', () => attempt(load)),
+          confirmedButton('Discard …', discarding, () => askQueue(queue, path, { method: 'DELETE' })),
+        refreshButton(),
       ),
     ],
+    load,
   );
-  void attempt(load);
 }
 
 /** @param {string} json a list of stacks, unless it was cut */

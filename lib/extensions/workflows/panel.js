@@ -1,7 +1,11 @@
+import { act } from '../../server/ui/page/actions.js';
 import { ask } from '../../server/ui/page/api.js';
+import { confirmedButton } from '../../server/ui/page/confirmation.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, duration, indented, moment } from '../../server/ui/page/format.js';
+import { count, counted, duration, indented, moment, shortened } from '../../server/ui/page/format.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
+import { readFirst } from '../../server/ui/page/paging.js';
+import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
 import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -29,6 +33,28 @@ const STATES = /** @type {const} */ ([
   ['done', 'Done'],
   ['cancelled', 'Cancelled'],
 ]);
+/** The changes of a run that cannot be undone, by the end of their path. */
+const DECISIONS = {
+  resume: {
+    verb: 'Resume',
+    warning:
+      'The run continues with the deployed code. A step that was renamed, or whose result was not recorded, runs again.',
+    action: 'Resume, although steps may run again',
+    done: 'was resumed',
+  },
+  fail: {
+    verb: 'Fail',
+    warning: 'The run fails. Its parent run, if any, receives the error and may undo its own work.',
+    action: 'Fail the run',
+    done: 'has failed',
+  },
+  cancel: {
+    verb: 'Cancel',
+    warning: 'A cancelled run cannot be continued, and work that it has done may be undone.',
+    action: 'Cancel the run permanently',
+    done: 'was cancelled',
+  },
+};
 const RUNS = 20;
 const STEPS = 100;
 /** A value up to this length stays on one line, and one ten times as long is unfolded. */
@@ -89,17 +115,19 @@ function runLink(place, id, text = id) {
 function openRuns(place) {
   /** @type {string} */
   let shown = '';
-  /** @type {{ readonly runs: readonly RunSummary[], readonly next: string | null } | null} */
+  /** @type {{ readonly items: readonly RunSummary[], readonly hasMore: boolean } | null} */
   let page = null;
-  const load = async (state = shown, /** @type {string | null} */ after = null) => {
+  let wanted = { state: shown, runs: RUNS };
+  const want = (/** @type {string} */ state, /** @type {number} */ runs) => {
+    wanted = { state, runs };
+    reloadViews();
+  };
+  const load = async () => {
+    const { state, runs } = wanted;
     const part = state === 'held' ? state : 'runs';
-    const query = {
-      limit: String(RUNS),
-      ...(part === 'runs' && state !== '' && { state }),
-      ...(after !== null && { after }),
-    };
-    const { runs, next } = await askRuns(place, part, query);
-    page = { runs: after === null ? runs : [...(page?.runs ?? []), ...runs], next };
+    page = await readFirst(runs, 'runs', (query) =>
+      askRuns(place, part, { ...query, ...(part === 'runs' && state !== '' && { state }) }),
+    );
     shown = state;
   };
   const runView = (/** @type {RunSummary} */ run) =>
@@ -113,18 +141,18 @@ function openRuns(place) {
           'p',
           null,
           h('strong', null, runLink(place, run.id)),
-          run.reason !== undefined && [': ', h('bdi', null, run.reason)],
-          run.held !== undefined && [': ', h('bdi', null, run.held.reason)],
+          run.reason !== undefined && [': ', h('bdi', null, shortened(run.reason))],
+          run.held !== undefined && [': ', h('bdi', null, shortened(run.held.reason))],
         ),
         h('small', null, h('bdi', null, factsOf(run).join(' · '))),
       ),
     );
-  const attempt = openPage({ title: place.name, link: pageLink('workflows', place) }, () => [
+  const content = () => [
     h(
       'div',
       { class: 'buttons runs', role: 'group', 'aria-label': 'State' },
       STATES.map(([state, text]) =>
-        button(text, () => attempt(() => load(state)), {
+        button(text, () => want(state, RUNS), {
           class: 'plain',
           'aria-pressed': String(state === shown),
         }),
@@ -136,18 +164,16 @@ function openRuns(place) {
       field('run-search', 'Run ID', { name: 'run' }),
       h('button', null, 'Find'),
     ),
-    page?.runs.length === 0 && h('p', { role: 'status' }, 'No runs were found.'),
+    page?.items.length === 0 && h('p', { role: 'status' }, 'No runs were found.'),
     page !== null &&
-      page.runs.length > 0 &&
-      h('ul', { class: 'names jobs', 'aria-label': 'Runs' }, page.runs.map(runView)),
+      page.items.length > 0 &&
+      h('ul', { class: 'names jobs', 'aria-label': 'Runs' }, page.items.map(runView)),
     buttons(
-      page !== null &&
-        page.next !== null &&
-        button(`Next ${RUNS}`, () => attempt(() => load(shown, page?.next))),
-      button('Refresh', () => attempt(load)),
+      page?.hasMore === true && button(`Next ${RUNS}`, () => want(shown, wanted.runs + RUNS)),
+      refreshButton(),
     ),
-  ]);
-  void attempt(load);
+  ];
+  openPage({ title: place.name, link: pageLink('workflows', place) }, content, load);
 }
 
 /**
@@ -160,34 +186,33 @@ function openRun(place, id) {
   const path = `runs/${encodeURIComponent(id)}`;
   /** @type {ShownRun | null} */
   let run = null;
-  /** @type {{ readonly steps: readonly StepInfo[], readonly next: string | null }} */
-  let journal = { steps: [], next: null };
+  /** @type {{ readonly items: readonly StepInfo[], readonly hasMore: boolean }} */
+  let journal = { items: [], hasMore: false };
+  let wantedSteps = STEPS;
   /** @type {{ readonly events: RunDetails['events'], readonly next: string | null }} */
   let inbox = { events: [], next: null };
-  let isDoomed = false;
-  let isDeciding = false;
   const load = async () => {
-    const query = { limit: String(STEPS) };
     [run, journal, inbox] = await Promise.all([
       askRuns(place, path),
-      askRuns(place, `${path}/steps`, query),
-      askRuns(place, `${path}/events`, query),
+      readFirst(wantedSteps, 'steps', (query) => askRuns(place, `${path}/steps`, query)),
+      askRuns(place, `${path}/events`, { limit: String(STEPS) }),
     ]);
-    isDoomed = isDeciding = false;
   };
-  const moreSteps = async () => {
-    const { steps, next } = await askRuns(place, `${path}/steps`, {
-      limit: String(STEPS),
-      after: journal.next ?? '',
-    });
-    journal = { steps: [...journal.steps, ...steps], next };
+  const moreSteps = () => {
+    wantedSteps += STEPS;
+    reloadViews();
   };
-  const change = (/** @type {string} */ action) => () =>
-    attempt(() => askRuns(place, `${path}/${action}`, {}, 'POST').then(load));
+  const post = (/** @type {string} */ part) => askRuns(place, `${path}/${part}`, {}, 'POST');
+  const retry = () => act(() => post('retry').then(() => `The run ${id} was retried.`));
+  const decision = (/** @type {keyof typeof DECISIONS} */ part) => {
+    const { verb, warning, action, done } = DECISIONS[part];
+    const question = { title: `${verb} the run ${id}`, warning, action, done: `The run ${id} ${done}.` };
+    return confirmedButton(`${verb} the run …`, question, () => post(part));
+  };
 
   const runView = (/** @type {ShownRun} */ found) => {
     const { state, startedMs, endedMs, parent, error, held, running = [] } = found;
-    const { steps, next } = journal;
+    const { items: steps, hasMore } = journal;
     const waits =
       state === 'running' && held === undefined ? steps.filter((step) => step.state === 'waiting') : [];
     const endMs = steps.reduce(
@@ -216,16 +241,7 @@ function openRun(place, id) {
           null,
           `Held since ${moment(held.sinceMs, Date.now())}. The run continues when a worker has compatible code, unless the reason above requires another action.`,
         ),
-        // Either choice can repeat or undo work, so it takes two clicks.
-        place.mayWrite &&
-          (isDeciding
-            ? buttons(
-                // A double click lands here.
-                button('Leave the run held for now', () => attempt(async () => void (isDeciding = false))),
-                button('Resume, although steps may run again', change('resume'), { class: 'danger' }),
-                button('Fail the run', change('fail'), { class: 'danger' }),
-              )
-            : buttons(button('Resume or fail …', () => attempt(async () => void (isDeciding = true))))),
+        place.mayWrite && buttons(decision('resume'), decision('fail')),
       ],
       running.map(({ name, tries, ageMs, worker = 'a worker' }) =>
         h(
@@ -254,7 +270,7 @@ function openRun(place, id) {
         { class: 'timeline', 'aria-labelledby': 'steps' },
         steps.map((step) => stepView(place, step, startedMs, endMs)),
       ),
-      next !== null && buttons(button(`Next ${STEPS} steps`, () => attempt(moreSteps))),
+      hasMore && buttons(button(`Next ${STEPS} steps`, moreSteps)),
       found.result !== undefined && valueView('Result', found.result),
       inbox.events.length > 0 && [
         h(
@@ -287,21 +303,18 @@ function openRun(place, id) {
     pageLink('workflows', place, { run: id }),
     { title: place.name, link: pageLink('workflows', place) },
   ];
-  const attempt = openPage({ title: `${place.name}: ${id}`, link, parent }, () => [
+  const content = () => [
     run !== null && runView(run),
     buttons(
-      place.mayWrite && run?.state === 'failed' && button('Retry', change('retry')),
-      // A run cannot be brought back, so this takes two clicks.
+      place.mayWrite && run?.state === 'failed' && button('Retry', retry),
       place.mayWrite &&
         (run?.state === 'running' || run?.state === 'failed') &&
         run.cancelling !== true &&
-        (isDoomed
-          ? button('Cancel the run permanently', change('cancel'), { class: 'danger' })
-          : button('Cancel the run …', () => attempt(async () => void (isDoomed = true)))),
-      button('Refresh', () => attempt(load)),
+        decision('cancel'),
+      refreshButton(),
     ),
-  ]);
-  void attempt(load);
+  ];
+  openPage({ title: `${place.name}: ${id}`, link, parent }, content, load);
 }
 
 /** @param {Omit<RunSummary, 'reason'>} run */

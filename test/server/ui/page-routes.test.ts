@@ -74,7 +74,7 @@ t.test('the panels of the data types, and all that they import, are served', asy
     for (const [, imported] of text.matchAll(/^import .* from '(.*)';$/gm))
       urls.add(new URL(imported!, url).href);
   }
-  t.ok(urls.has('http://node/ui/panels/queues.js') && urls.has('http://node/ui/names/remove.js'));
+  t.ok(urls.has('http://node/ui/panels/queues.js') && urls.has('http://node/ui/confirmation.js'));
 });
 
 t.test('a browser can check whether its copy is current', async (t) => {

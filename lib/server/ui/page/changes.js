@@ -1,5 +1,6 @@
 import { ask, Refused } from './api.js';
-import { closeDialog, closeView, openConfirmation, openDialog, openEnd } from './dialog.js';
+import { openConfirmation } from './confirmation.js';
+import { closeDialog, closeView, openDialog, openEnd } from './dialog.js';
 import { h } from './element.js';
 import { button, buttons, faultView, field, form } from './widgets.js';
 
@@ -132,12 +133,12 @@ async function showPlan(change) {
 function openPlan(change, steps, warnings) {
   const { action, id } = change;
   const items = steps.map((step) => h('li', null, step));
-  const consequences = [
+  const warning = [
     h('ol', { class: 'plan' }, items),
-    warnings.map((warning) => h('p', { class: 'fault' }, h('strong', null, 'Warning: '), warning)),
+    warnings.map((text) => h('p', { class: 'fault' }, h('strong', null, 'Warning: '), text)),
   ];
   const texts = { expected: String(id), label: `Type the node ID (${id}) to continue`, action };
-  openConfirmation(action, consequences, texts, () =>
+  openConfirmation({ title: action, warning, ...texts }, () =>
     send(change, {}).then(
       () => openEnd(action, 'Done.'),
       (error) => openFailure(change, error),

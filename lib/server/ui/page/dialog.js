@@ -1,6 +1,7 @@
-import { messageOf } from './api.js';
+import { clearMessage, messageView } from './actions.js';
 import { h, render } from './element.js';
-import { button, buttons, faultView, field, form } from './widgets.js';
+import { closeLayer, isOpen, reloadViews, View } from './views.js';
+import { button, buttons } from './widgets.js';
 
 /** @import { Content } from './element.js' */
 
@@ -14,23 +15,20 @@ const element = /** @type {HTMLDialogElement} */ (document.querySelector('dialog
 let shown = null;
 
 /**
- * Opens the dialog, or replaces its content. Returns a function that runs a request for it, and then shows the new
- * content, with the reason if the request failed.
+ * Opens the dialog, or replaces its content.
  *
  * @param {string} title
- * @param {() => Content} view
- * @returns {(action: () => Promise<void>) => Promise<void>}
+ * @param {() => Content} content
+ * @param {() => Promise<void>} [load] reads what the dialog shows, now and at each `reloadViews`
  */
-export function openDialog(title, view) {
-  /** @type {string | null} */
-  let fault = null;
-  shown = () => [h('h2', { id: 'dialog-title' }, title), faultView(fault), view()];
-  updateDialog();
-  if (!element.open) element.showModal();
-  return async (action) => {
-    fault = await action().then(() => null, messageOf);
-    updateDialog();
-  };
+export function openDialog(title, content, load) {
+  const view = new View('dialog', updateDialog, load);
+  shown = () => [h('h2', { id: 'dialog-title' }, title), view.markView(), content(), messageView()];
+  render(element);
+  clearMessage();
+  if (element.open) /** @type {HTMLElement | null} */ (element.querySelector('input, button'))?.focus();
+  else element.showModal();
+  void view.reload();
 }
 
 /**
@@ -52,50 +50,17 @@ export function closeDialog() {
   element.close();
 }
 
-/** @param {() => unknown} listener called once */
-export function whenDialogCloses(listener) {
-  element.addEventListener('close', listener, { once: true });
-}
-
 element.addEventListener('close', () => {
+  // The event comes late, so the next dialog may be open already.
+  if (element.open) return;
   shown = null;
   render(element);
+  closeLayer('dialog');
+  // Without a page, such an address is that of the dialog.
+  if (!isOpen('page') && location.hash.includes('/')) history.replaceState(null, '', '#');
+  clearMessage();
+  reloadViews();
 });
-
-/**
- * Asks for a confirmation: people must type the object of a change before they can make it.
- *
- * @param {string} title
- * @param {Content} consequences
- * @param {{ expected: string, label: string, action: string }} texts what must be typed, its label, and what the button does
- * @param {() => unknown} onConfirm called once; replaces the dialog when it is done
- */
-export function openConfirmation(title, consequences, { expected, label, action }, onConfirm) {
-  let isBusy = false;
-  const isTyped = () =>
-    /** @type {HTMLInputElement} */ (element.querySelector('#confirm')).value.trim() === expected;
-  const oninput = () => {
-    /** @type {HTMLButtonElement} */ (element.querySelector('#do')).disabled = !isTyped();
-  };
-  const onSubmit = () => {
-    if (isBusy || !isTyped()) return;
-    isBusy = true;
-    updateDialog();
-    onConfirm();
-  };
-  openDialog(title, () => [
-    consequences,
-    form(
-      { key: `confirm ${action}` },
-      onSubmit,
-      field('confirm', label, { oninput }),
-      buttons(
-        button('Cancel', closeDialog),
-        h('button', { id: 'do', class: 'danger', disabled: true }, isBusy ? 'Working …' : action),
-      ),
-    ),
-  ]);
-}
 
 /** @param {...Content} others buttons beside the one that closes the dialog */
 export function closeView(...others) {

@@ -41,8 +41,12 @@ export function render(parent, ...content) {
     const key = propsOf.get(child)?.key;
     if (key !== undefined) keyed.set(key, child);
   }
+  const children = flat(content);
+  // Left in place, an element that is no longer wanted would make all those after it move, and lose the focus.
+  const keys = new Set(children.map((child) => (typeof child === 'object' ? child.props.key : undefined)));
+  for (const [key, child] of keyed) if (!keys.has(key)) child.remove();
   let next = parent.firstChild;
-  for (const wanted of flat(content)) {
+  for (const wanted of children) {
     const isElement = typeof wanted === 'object';
     const key = isElement ? wanted.props.key : undefined;
     const old = key === undefined ? next : (keyed.get(key) ?? null);

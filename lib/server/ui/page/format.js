@@ -31,6 +31,14 @@ export function short(value) {
   return value >= 1 ? value.toFixed(1) : value.toFixed(2);
 }
 
+const MAX_SUMMARY = 200;
+
+/** @param {string} text such as the reason of a failure, for a row of a list */
+export function shortened(text) {
+  const line = text.replace(/\s*\n\s*/g, ' ');
+  return line.length > MAX_SUMMARY ? `${line.slice(0, MAX_SUMMARY).toWellFormed()}…` : line;
+}
+
 /** @param {number} value */
 export function bytes(value) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];

@@ -1,6 +1,7 @@
-import { messageOf } from './api.js';
+import { clearMessage } from './actions.js';
 import { h, render } from './element.js';
-import { faultView } from './widgets.js';
+import { moment } from './format.js';
+import { closeLayer, View } from './views.js';
 
 /** @import { Content } from './element.js' */
 
@@ -11,38 +12,34 @@ const element = /** @type {HTMLElement} */ (document.getElementById('page'));
 let shown = null;
 
 /**
- * Opens a page. Returns a function that runs a request for it, and then shows the new content, with the reason if the
- * request failed.
+ * Opens a page.
  *
  * @param {{ title: string, link: string, parent?: { title: string, link: string } | undefined }} place
- * @param {() => Content} view
- * @returns {(action: () => Promise<void>) => Promise<void>}
+ * @param {() => Content} content
+ * @param {() => Promise<void>} [load] reads what the page shows, now and at each `reloadViews`
  */
-export function openPage({ title, link, parent }, view) {
-  /** @type {string | null} */
-  let fault = null;
+export function openPage({ title, link, parent }, content, load) {
+  const view = new View('page', updatePage, load);
   shown = () => [
     h(
       'nav',
       { 'aria-label': 'Back to' },
       h('a', { href: '#' }, 'Overview'),
       parent && [' / ', h('a', { href: parent.link }, h('bdi', null, parent.title))],
+      view.loadedMs !== null && h('small', null, `As of ${moment(view.loadedMs, Date.now())}`),
     ),
     h('h1', { tabindex: '-1' }, h('bdi', null, title)),
-    faultView(fault),
-    view(),
+    view.markView(),
+    content(),
   ];
   // A link that was followed has its entry in the history already, perhaps in another spelling.
   if (isFollowing) history.replaceState(null, '', link);
   else history.pushState(null, '', link);
   render(element);
-  updatePage();
+  clearMessage();
   element.querySelector('h1')?.focus();
   scrollTo(0, 0);
-  return async (action) => {
-    fault = await action().then(() => null, messageOf);
-    updatePage();
-  };
+  void view.reload();
 }
 
 let isFollowing = false;
@@ -54,6 +51,8 @@ let isFollowing = false;
  */
 export function followAddress(open) {
   shown = null;
+  closeLayer('page');
+  clearMessage();
   isFollowing = true;
   try {
     open?.();

@@ -91,9 +91,16 @@ t.test('the holder and the next clients of a lock are shown', { skip }, async (t
   const dialog = await look(page, 'Locks', 'printer');
   const row = page.getByRole('list', { name: 'Locks' }).getByRole('listitem').filter({ hasText: 'printer' });
   t.match(await row.textContent(), /held, 1 waiting$/);
-  t.match(await dialog.getByRole('list', { name: 'Held by' }).textContent(), /10\.0\.0\.5:9000.*until \d\d:/);
+  t.match(
+    await dialog.getByRole('list', { name: 'Held by' }).innerText(),
+    /10\.0\.0\.5:9000\s+valid until \d\d:/,
+  );
   t.match(await dialog.getByRole('list', { name: '1 waiting' }).textContent(), /"host":"<img .*"port":1/);
   t.equal(await page.evaluate(sticksOut), 0, 'nothing sticks out of a phone');
+
+  const other = await look(await open('reader'), 'Locks', 'other');
+  t.match(await other.getByRole('list', { name: 'Held by' }).innerText(), /\svalid until/);
+  await other.page().close();
 
   await dialog.getByRole('button', { name: 'Revoke …' }).click();
   await confirm(dialog, name, 'Revoke the lock');
@@ -153,7 +160,10 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
   await confirm(dialog, 'mail', 'Drop the queue');
   await dialog.getByText('The queue was dropped.').waitFor();
   t.equal(await queue.status(), undefined);
-  t.equal(await row.count(), 0);
+  await page.keyboard.press('Escape');
+  await page.getByText('This queue does not exist.').waitFor();
+  await page.getByRole('link', { name: 'Overview' }).click();
+  await row.waitFor({ state: 'detached' });
   t.strictSame(browser!.faults, []);
 });
 
@@ -195,6 +205,7 @@ t.test(
     await click(`Discard job ${waiting}`);
     t.match(await queue.status(), { waiting: 1 }, 'one click removes nothing');
     await click(`Discard job ${waiting} permanently`);
+    await click('Close');
     await dialog.getByRole('list', { name: 'Waiting jobs' }).waitFor({ state: 'detached' });
     await click('Failed permanently');
     await click('Discard all failed jobs …');
@@ -280,7 +291,7 @@ t.test('a removal says that it may have been done if a proxy answers for the nod
   );
   await dialog.getByRole('button', { name: 'Reset …' }).click();
   await confirm(dialog, 'proxied', 'Reset the counter');
-  t.match(await dialog.getByRole('status').textContent(), /late.*The request may still have been applied\.$/);
+  t.match(await dialog.getByRole('alert').textContent(), /late.*The request may still have been applied\.$/);
   t.strictSame(browser!.faults, []);
 });
 

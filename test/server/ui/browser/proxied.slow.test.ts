@@ -39,10 +39,16 @@ async function logIn(page: Page): Promise<void> {
 }
 
 /** Starts a proxy that changes the headers of each request. Resolves to the address of the dashboard behind it. */
-async function proxy(t: Ending, change: (headers: IncomingHttpHeaders) => void): Promise<string> {
+async function proxy(
+  t: Ending,
+  change: (headers: IncomingHttpHeaders) => void,
+  prefix = '',
+): Promise<string> {
   const port = await serve(t);
   const server = createServer((incoming, outgoing) => {
-    const { method, url: path, headers } = incoming;
+    const { method, url, headers } = incoming;
+    if (!url!.startsWith(prefix)) return void outgoing.writeHead(404).end();
+    const path = url!.slice(prefix.length);
     change(headers);
     const sent = request({ host: '127.0.0.1', port, method, path, headers, agent: false }, (answer) =>
       answer.pipe(outgoing.writeHead(answer.statusCode!, answer.headers)),
@@ -52,7 +58,7 @@ async function proxy(t: Ending, change: (headers: IncomingHttpHeaders) => void):
   server.on('upgrade', (_incoming, socket) => socket.destroy());
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}/ui/`;
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}${prefix}/ui/`;
 }
 
 t.test('under a host name, the page names the missing option, and works with it', { skip }, async (t) => {
@@ -85,4 +91,14 @@ t.test('the page explains a login whose cookie does not come back', { skip }, as
   const page = await browser!.open(await proxy(t, (headers) => delete headers.cookie));
   await logIn(page);
   t.match(await page.getByRole('alert').filter({ hasText: /./ }).textContent(), /token is valid.*cookie/);
+});
+
+t.test('a login and the link to a stack work behind a proxy with a prefix', { skip }, async (t) => {
+  const url = await proxy(t, () => undefined, '/tools/cordwood');
+  const page = await browser!.open(`${url}#stacks/pile`);
+  await logIn(page);
+  await page.getByText('No such stack yet').waitFor();
+  await page.getByRole('button', { name: 'Close' }).click();
+  await page.waitForURL(`${url}#`);
+  t.match(await page.locator('#names > p').textContent(), /^No stacks/);
 });

@@ -46,7 +46,8 @@ const popped = (place: Locator): Promise<string[]> => place.getByLabel('Popped v
 
 /** Presses a button, and returns the text of the newest result once the node has answered. */
 async function press(place: Locator, name: string): Promise<string> {
-  await button(place, name).click();
+  // Quick clicks at one place would count as one double click.
+  await button(place, name).press('Enter');
   const newest = place.getByRole('list', { name: 'Results' }).getByRole('listitem').first();
   return until('a result', async () => {
     const text = (await newest.textContent()) ?? '';

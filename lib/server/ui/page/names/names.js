@@ -16,8 +16,8 @@ import { button, faultView } from '../widgets.js';
  * @property {boolean} [isListed] false if its items are opened only from elsewhere
  * @property {string} path below `v1/`, and the name of the list in the answer
  * @property {(item: Item) => string} facts the text beside the name
- * @property {(item: Item, rights: readonly string[], onNews: (item: Item | null) => void) => void} open shows one item,
- * and reports its new state, or null if it has been deleted
+ * @property {(item: Item, rights: readonly string[]) => void} open shows one item
+ * @property {(items: readonly Item[], prefix: string) => Item[]} [fold] merges the items that are parts of another into its row
  * @property {(name: string, query: URLSearchParams, rights: readonly string[]) => void} [follow] opens the link
  * `#PATH/NAME?QUERY`. A kind that has links can also open an item that names another `namespace`.
  * @property {boolean} [hasReasons] whether its queues answer `failed/reasons`, and retry or discard by `pattern`
@@ -25,6 +25,7 @@ import { button, faultView } from '../widgets.js';
 
 const FIRST_PAGE = 10;
 const PAGE = 100;
+const MAX_LIMIT = 1_000;
 
 /**
  * The names of one data type that begin with a prefix, one page at a time.
@@ -34,8 +35,9 @@ const PAGE = 100;
 export class Names {
   /** @type {readonly Item[] | null} */
   #found = null;
-  /** @type {string | null} */
-  #next = null;
+  #hasMore = false;
+  /** The number of rows that the user has asked for. A reload keeps it. */
+  #wanted = FIRST_PAGE;
   #prefix = '';
   /** @type {string | null} */
   #fault = null;
@@ -64,7 +66,7 @@ export class Names {
     if (this.#fault !== null) return null;
     if (this.#found === null) return 'loading';
     if (this.#isDenied) return 'denied';
-    return this.#found.length === 0 && this.#next === null ? 'empty' : null;
+    return this.#found.length === 0 ? 'empty' : null;
   }
 
   /** @param {readonly string[]} rights */
@@ -72,13 +74,12 @@ export class Names {
     const found = this.#found;
     if (this.absence !== null) return null;
     const { title, path, facts, open } = this.#kind;
-    const replace = (/** @type {Item | null} */ item, /** @type {string} */ name) => {
-      this.#found = this.#found?.flatMap((each) => (each.name === name ? (item ?? []) : each)) ?? null;
-      this.#update();
+    const showMore = () => {
+      this.#wanted += PAGE;
+      return this.load(this.#prefix);
     };
     const itemView = (/** @type {Item} */ item) => {
-      const onclick = () => open(item, rights, (news) => replace(news, item.name));
-      const name = button(h('bdi', null, item.name), onclick, { class: 'plain' });
+      const name = button(h('bdi', null, item.name), () => open(item, rights), { class: 'plain' });
       return h('li', { key: item.name }, name, h('span', null, facts(item)));
     };
     const labelled = { 'aria-labelledby': `${path}-title` };
@@ -88,31 +89,38 @@ export class Names {
       h('h3', { id: `${path}-title` }, title),
       faultView(this.#fault),
       found !== null && found.length > 0 && h('ul', { class: 'names', ...labelled }, found.map(itemView)),
-      this.#next !== null &&
-        button('Show more', () => this.load(this.#prefix, this.#next ?? ''), {
-          'aria-label': `Show more ${path}`,
-        }),
+      this.#hasMore && button('Show more', showMore, { 'aria-label': `Show more ${path}` }),
     );
   }
 
-  /**
-   * @param {string} prefix
-   * @param {string} after empty for the first page
-   */
-  async load(prefix, after = '') {
-    const { path } = this.#kind;
+  /** @param {string} prefix */
+  async load(prefix) {
+    const { path, fold = (items) => [...items] } = this.#kind;
     const request = ++this.#request;
-    const query = new URLSearchParams({ prefix, after, limit: String(after === '' ? FIRST_PAGE : PAGE) });
+    const wanted = prefix === this.#prefix ? this.#wanted : FIRST_PAGE;
+    /** @type {Item[]} */
+    const items = [];
     try {
-      const page = await ask(`v1/${path}?${query}`).catch(nullIfDenied);
-      if (request !== this.#request) return;
-      this.#isDenied = page === null;
-      this.#found = [...(after === '' ? [] : (this.#found ?? [])), ...(page?.[path] ?? [])];
-      this.#next = page?.next ?? null;
+      let [rows, after, limit] = [items, '', Math.min(wanted + 1, MAX_LIMIT)];
+      for (; after !== null; limit = MAX_LIMIT) {
+        const query = new URLSearchParams({ prefix, after, limit: String(limit) });
+        const page = await ask(`v1/${path}?${query}`).catch(nullIfDenied);
+        if (request !== this.#request) return;
+        this.#isDenied = page === null;
+        items.push(...(page?.[path] ?? []));
+        rows = fold(items, prefix);
+        after = page?.next ?? null;
+        // If the last item was folded, the next page may have further parts of its row.
+        if (rows.length > wanted && rows.at(-1)?.name === items.at(-1)?.name) break;
+      }
+      this.#found = rows.slice(0, wanted);
+      this.#hasMore = rows.length > wanted;
+      this.#wanted = wanted;
       this.#prefix = prefix;
       this.#fault = null;
     } catch (error) {
-      if (request === this.#request) this.#fault = messageOf(error);
+      if (request === this.#request)
+        this.#fault = `${this.#found?.length ? 'Out of date. ' : ''}${messageOf(error)}`;
     }
     this.#update();
   }

@@ -1,6 +1,6 @@
 import { ask } from '../api.js';
 import { h } from '../element.js';
-import { count } from '../format.js';
+import { count, shortened } from '../format.js';
 import { symbolOf } from '../verdict.js';
 import { sampleFailures } from './failures.js';
 
@@ -49,7 +49,7 @@ export async function diagnose(queue, failed) {
       reasons
         .slice(0, REASONS_SHOWN)
         .map(({ jobs, reason }) =>
-          h('p', null, h('strong', null, `${count(jobs)} × `), h('bdi', null, reason)),
+          h('p', null, h('strong', null, `${count(jobs)} × `), h('bdi', null, shortened(reason))),
         ),
     )
   );

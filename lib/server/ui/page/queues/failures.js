@@ -1,7 +1,9 @@
+import { act } from '../actions.js';
 import { ask } from '../api.js';
-import { closeView, openConfirmation, openDialog } from '../dialog.js';
+import { openConfirmation } from '../confirmation.js';
+import { closeView, openDialog } from '../dialog.js';
 import { h } from '../element.js';
-import { count, counted } from '../format.js';
+import { count, counted, shortened } from '../format.js';
 import { panels } from '../panels.js';
 import { button, buttons } from '../widgets.js';
 
@@ -71,65 +73,66 @@ export async function sampleFailures(queue, limit) {
  *
  * @param {Place} queue
  * @param {boolean} mayWrite
- * @param {() => Promise<void>} [first] runs before the jobs are read
  */
-export function openFailures(queue, mayWrite, first) {
+export function openFailures(queue, mayWrite) {
   /** @type {FailureGroup[] | null} */
   let groups = null;
   let otherJobs = 0;
   const hasReasons = panels.some((panel) => panel.path === queue.type && panel.hasReasons === true);
   /**
    * @param {FailureGroup} group
-   * @param {(pattern: string) => Promise<unknown>} changeAll
+   * @param {'retried' | 'discarded'} verb also the field of a response that has the number of jobs
+   * @param {(pattern: string) => Promise<any>} changeAll
    * @param {(id: number | string) => Promise<unknown>} changeOne
    */
-  const change = ({ pattern, ids = [] }, changeAll, changeOne) =>
-    openFailures(queue, mayWrite, async () => {
-      if (pattern !== undefined) await changeAll(pattern);
+  const change = ({ pattern, ids = [] }, verb, changeAll, changeOne) =>
+    act(async () => {
+      if (pattern !== undefined) return jobsWere((await changeAll(pattern))[verb], verb);
       for (let at = 0; at < ids.length; at += AT_ONCE)
         await Promise.all(ids.slice(at, at + AT_ONCE).map(changeOne));
+      return jobsWere(ids.length, verb);
     });
   const retry = (/** @type {FailureGroup} */ group) =>
     change(
       group,
+      'retried',
       (pattern) => askQueue(queue, 'failed/retry', { ...LONG, method: 'POST', body: { pattern } }),
       (id) => askQueue(queue, 'failed/retry', { method: 'POST', body: { id } }),
     );
+  const reasonView = (/** @type {FailureGroup} */ { reason }) =>
+    h('bdi', null, shortened(reason || NO_REASON));
   const discard = (/** @type {FailureGroup} */ group) =>
     openConfirmation(
-      `Discard ${counted(group.jobs, 'job')} of ${queue.name}`,
-      h(
-        'p',
-        null,
-        'These jobs failed with: ',
-        h('bdi', null, group.reason || NO_REASON),
-        '. Discarded jobs cannot be recovered.',
-      ),
       {
-        expected: queue.name.trim(),
+        title: `Discard ${counted(group.jobs, 'job')} of ${queue.name}`,
+        warning: ['These jobs failed with: ', reasonView(group), '. Discarded jobs cannot be recovered.'],
+        expected: queue.name,
         label: 'Type the name of the queue to continue',
         action: 'Discard the jobs',
       },
-      () =>
-        change(
+      () => {
+        openFailures(queue, mayWrite);
+        return change(
           group,
+          'discarded',
           (pattern) =>
             askQueue(queue, `failed?pattern=${encodeURIComponent(pattern)}`, { ...LONG, method: 'DELETE' }),
           (id) => askQueue(queue, `jobs/${encodeURIComponent(id)}`, { method: 'DELETE' }),
-        ),
+        );
+      },
     );
   const groupView = (/** @type {FailureGroup} */ group) =>
     h(
       'li',
       { key: group.pattern ?? group.reason },
-      h('p', null, h('strong', null, `${count(group.jobs)} × `), h('bdi', null, group.reason || NO_REASON)),
+      h('p', null, h('strong', null, `${count(group.jobs)} × `), reasonView(group)),
       mayWrite &&
         buttons(
           button('Retry', () => retry(group)),
           button('Discard …', () => discard(group)),
         ),
     );
-  const attempt = openDialog(`Failed jobs of ${queue.name}`, () => {
+  const content = () => {
     const read = groups?.reduce((sum, { jobs }) => sum + jobs, otherJobs) ?? 0;
     const hidden = (groups?.length ?? 0) - MOST_GROUPS;
     return [
@@ -153,13 +156,19 @@ export function openFailures(queue, mayWrite, first) {
         ),
       closeView(),
     ];
+  };
+  openDialog(`Failed jobs of ${queue.name}`, content, async () => {
+    if (hasReasons) ({ reasons: groups, otherJobs } = await askQueue(queue, 'failed/reasons', LONG));
+    else groups = await sampleFailures(queue, MOST_JOBS);
   });
-  void attempt(async () => {
-    try {
-      await first?.();
-    } finally {
-      if (hasReasons) ({ reasons: groups, otherJobs } = await askQueue(queue, 'failed/reasons', LONG));
-      else groups = await sampleFailures(queue, MOST_JOBS);
-    }
-  });
+}
+
+/**
+ * "1 job was retried.", "3 jobs were retried."
+ *
+ * @param {number} jobs
+ * @param {string} verb
+ */
+export function jobsWere(jobs, verb) {
+  return `${counted(jobs, 'job')} ${jobs === 1 ? 'was' : 'were'} ${verb}.`;
 }

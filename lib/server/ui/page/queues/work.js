@@ -1,3 +1,4 @@
+import { act } from '../actions.js';
 import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
 import { count, counted, duration, moment, short } from '../format.js';
@@ -31,8 +32,12 @@ export class Work {
   #seen = new Map();
   #search = '';
   #limit = FIRST_ROWS;
-  /** Why the list is not current, and why the last change failed. */
-  #faults = { list: /** @type {string | null} */ (null), change: /** @type {string | null} */ (null) };
+  /**
+   * Why the list is not current.
+   *
+   * @type {string | null}
+   */
+  #fault = null;
   /** The number of the latest request. Answers to earlier ones are dropped. */
   #request = 0;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -57,7 +62,7 @@ export class Work {
       if (request !== this.#request) return;
       // This user may see only some names.
       if (error instanceof Refused && [401, 403].includes(error.status)) return this.stop();
-      this.#faults.list = `These numbers may be out of date: ${messageOf(error)}`;
+      this.#fault = `These numbers may be out of date: ${messageOf(error)}`;
     }
     this.#timer = setTimeout(() => void this.load(), EVERY_MS);
     this.#update();
@@ -95,7 +100,7 @@ export class Work {
         (total > FIRST_ROWS || this.#search !== '') &&
           h('div', { class: 'search' }, field('work-search', 'Find a queue', { type: 'search', oninput })),
       ),
-      faultView(this.#faults.change ?? this.#faults.list),
+      faultView(this.#fault),
       queues.length > 0 &&
         cardTable(
           'work-title',
@@ -116,7 +121,7 @@ export class Work {
   #receive(list) {
     const before = this.#seen;
     this.#list = list;
-    this.#faults.list = null;
+    this.#fault = null;
     this.#seen = new Map();
     for (const queue of list.queues) {
       const seen = before.get(keyOf(queue)) ?? { trend: new Trend(), reason: null, failed: 0, readMs: 0 };
@@ -151,16 +156,16 @@ export class Work {
       ({ path, follow }) => path === type && (namespace === undefined || follow !== undefined),
     );
     const title = h('bdi', null, name);
-    const open = () => panel?.open({ name, namespace, ...jobs }, rights, () => void this.load());
+    const open = () => panel?.open({ name, namespace, ...jobs }, rights);
     const rate = (/** @type {keyof QueueHealth['totals']} */ total) => {
       const value = trend.perMinute(total);
       return value === null ? '–' : short(value);
     };
-    const toggle = async () => {
-      const sent = askQueue(queue, paused ? 'resume' : 'pause', { method: 'POST', body: {} });
-      this.#faults.change = await sent.then(() => null, messageOf);
-      await this.load();
-    };
+    const toggle = () =>
+      act(async () => {
+        await askQueue(queue, paused ? 'resume' : 'pause', { method: 'POST', body: {} });
+        return `The queue ${name} was ${paused ? 'resumed' : 'paused'}.`;
+      });
     const verb = paused ? 'Resume' : 'Pause';
     const tags = [namespace && `namespace ${namespace}`, paused && jobs.waiting === 0 && 'paused'].filter(
       Boolean,

@@ -1,5 +1,6 @@
 import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
+import { time } from '../format.js';
 import { pageOf } from '../nodes.js';
 import { openPage, updatePage } from '../page.js';
 import { panels } from '../panels.js';
@@ -58,6 +59,7 @@ export function openRaftPage(session) {
   /** @type {string | null} */
   let fault = null;
   let isFrozen = false;
+  let shownMs = 0;
   let isPolling = false;
 
   clearStackForm();
@@ -68,13 +70,15 @@ export function openRaftPage(session) {
       'div',
       { class: 'title' },
       h('h2', { id: 'raft-logs' }, 'Logs'),
-      legendView(),
+      isFrozen && h('p', { class: 'raft-frozen', role: 'status' }, `Frozen at ${time(shownMs)}`),
       button(isFrozen ? 'Resume updates' : 'Freeze view', toggleFrozen),
     ),
     logGridView(shown),
+    legendView(),
   ];
+  const onWrite = () => document.querySelector('.raft-grid tbody tr')?.scrollIntoView({ block: 'nearest' });
   // The form keeps its place among the elements, so that an update takes neither its focus nor its text.
-  const run = openPage(place, () =>
+  openPage(place, () =>
     h(
       'div',
       { id: 'raft' },
@@ -88,17 +92,17 @@ export function openRaftPage(session) {
       h(
         'div',
         { class: 'raft-live' },
-        hasStacks && h('aside', null, h('h2', null, 'Stack'), stackForm(FORM_ID, pile.view())),
+        hasStacks &&
+          h('aside', null, h('h2', null, 'Stack'), stackForm(FORM_ID, pile.view(isFrozen), { onWrite })),
         h('div', null, shown.length > 0 && logsView()),
       ),
       shown.length > 0 && h('div', { class: 'raft-columns' }, timelineView(shown), guideView()),
     ),
   );
-  const redraw = () => void run(() => Promise.resolve());
 
   function toggleFrozen() {
     isFrozen = !isFrozen;
-    redraw();
+    updatePage();
   }
 
   async function poll() {
@@ -111,6 +115,7 @@ export function openRaftPage(session) {
       const reports = await poller.poll(own, members);
       if (isFrozen) return;
       shown = reports;
+      shownMs = Date.now();
       fault = null;
     } catch (error) {
       if (isFrozen) return;
@@ -120,7 +125,7 @@ export function openRaftPage(session) {
       else fault += ' This view is out of date: open the dashboard of another node.';
     } finally {
       isPolling = false;
-      redraw();
+      updatePage();
     }
   }
 

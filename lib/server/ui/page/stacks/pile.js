@@ -102,8 +102,9 @@ export class Pile {
     this.#update();
   }
 
-  view() {
-    const problem = this.#outage ?? this.#fault;
+  /** @param {boolean} [isFrozen] whether the user has stopped the calls of `follow` */
+  view(isFrozen = false) {
+    const problem = isFrozen ? 'The view is frozen.' : (this.#outage ?? this.#fault);
     const top = this.#top;
     const isOld = top !== null && problem !== null;
     const size = top?.size ?? 0;

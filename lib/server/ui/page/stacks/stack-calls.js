@@ -12,6 +12,7 @@ import { asText, ask, Refused } from '../api.js';
  * @property {'sent' | 'done' | 'failed' | 'unknown'} state `failed` is final, and `unknown` can be retried
  * @property {string | undefined} answer the JSON of a call that is done; undefined if the stack was empty
  * @property {Refused | null} error why the latest attempt failed
+ * @property {string | undefined} [retriedIn] the stack in whose dialog the user pressed Retry
  */
 
 /** @param {string} name */
@@ -63,7 +64,7 @@ export class StackCalls {
    * @param {string} value
    */
   async start(operation, name, value) {
-    if (operation !== 'top' && this.isBlocked) return;
+    if (operation !== 'top' && this.isBlocked) return null;
     // The key is short because the Raft page shows it. `randomUUID` is also missing on a page opened over plain HTTP.
     const key = btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(9))));
     const startedMs = Date.now();
@@ -72,6 +73,7 @@ export class StackCalls {
     this.prune();
     this.all = [call, ...this.all];
     await this.#attempt(call);
+    return call;
   }
 
   /** Removes the calls that need not be kept. */

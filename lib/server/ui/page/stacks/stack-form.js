@@ -1,8 +1,7 @@
-import { updateDialog } from '../dialog.js';
 import { h } from '../element.js';
 import { counted, time } from '../format.js';
 import { valueOf, valueView } from '../names/names.js';
-import { updatePage } from '../page.js';
+import { redrawViews, reloadViews } from '../views.js';
 import { button, buttons, field, form } from '../widgets.js';
 import { isUnresolved, mustKeep, StackCalls } from './stack-calls.js';
 
@@ -28,17 +27,10 @@ let calls = new StackCalls(() => undefined);
  * Sets the user whose permissions and calls the views of this module show.
  *
  * @param {Session} current
- * @param {() => void} updateOverview
  */
-export function setStackUser(current, updateOverview) {
+export function setStackUser(current) {
   session = current;
-  calls =
-    callsByUser.get(session.name) ??
-    new StackCalls(() => {
-      updateDialog();
-      updatePage();
-      updateOverview();
-    });
+  calls = callsByUser.get(session.name) ?? new StackCalls(redrawViews);
   callsByUser.set(session.name, calls);
 }
 
@@ -62,31 +54,35 @@ addEventListener('beforeunload', (event) => {
  *
  * @param {string} id a prefix for the IDs of the fields
  * @param {Content} picture
- * @param {{ name: string, onWrite: () => unknown }} [stack] By default, the user enters a name.
+ * @param {{ stack?: string, onWrite?: () => void }} options Without `stack`, the user enters a name.
  */
-export function stackForm(id, picture, stack) {
+export function stackForm(id, picture, { stack, onWrite }) {
   const obstacle = whyNoWrites();
   const start = async (/** @type {Call['operation']} */ operation) => {
     const [name, value] = ['name', 'value'].map(
       (part) => /** @type {HTMLInputElement | null} */ (document.getElementById(`${id}-${part}`)),
     );
     if (name?.reportValidity() === false) return;
-    await calls.start(operation, stack?.name ?? name?.value ?? '', value?.value ?? '');
-    if (operation !== 'top') stack?.onWrite();
+    const call = await calls.start(operation, stack ?? name?.value ?? '', value?.value ?? '');
+    document.querySelector(`#${id} .stack-calls li`)?.scrollIntoView({ block: 'nearest' });
+    if (call?.state !== 'done' || operation === 'top') return;
+    reloadViews();
+    onWrite?.();
   };
   // A disabled button would lose the focus.
   const blocked = { 'aria-disabled': calls.isBlocked && 'true' };
   const shown = calls.all.filter(
-    (call) => stack === undefined || call.name === stack.name || isUnresolved(call),
+    (call) => stack === undefined || [call.name, call.retriedIn].includes(stack) || isUnresolved(call),
   );
+  const hasFault = shown.some(({ error, state }) => error !== null && state !== 'done');
   return h(
     'div',
-    { class: 'stack-form' },
+    { id, class: hasFault ? 'stack-form troubled' : 'stack-form' },
     form(
       { 'aria-label': 'Stack' },
       () => start(obstacle === null ? 'push' : 'top'),
       stack === undefined && field(`${id}-name`, 'Stack name', { value: 'woodpile', required: true }),
-      obstacle === null && field(`${id}-value`, 'Text to push', { required: true }),
+      obstacle === null && field(`${id}-value`, 'Text to push', {}),
       buttons(
         obstacle === null && [h('button', blocked, 'Push'), button('Pop', () => start('pop'), blocked)],
         button('Top', () => start('top')),
@@ -94,7 +90,7 @@ export function stackForm(id, picture, stack) {
       obstacle !== null && h('p', { class: 'small' }, obstacle),
     ),
     picture,
-    callsView(shown, stack?.onWrite),
+    callsView(shown, stack),
   );
 }
 
@@ -121,15 +117,20 @@ function whyNoWrites() {
 
 /**
  * @param {readonly Call[]} shown
- * @param {() => unknown} [onWrite]
+ * @param {string} [stack] whose dialog shows the calls
  */
-function callsView(shown, onWrite) {
+function callsView(shown, stack) {
+  const retry = async (/** @type {Call} */ call) => {
+    call.retriedIn = stack;
+    await calls.retry(call);
+    if (call.state === 'done') reloadViews();
+  };
   const callView = (/** @type {Call} */ call) =>
     h(
       'li',
       { key: call.key },
       h('p', null, h('b', null, TITLES[call.operation], h('bdi', null, call.name))),
-      resultView(call, () => calls.retry(call).then(onWrite)),
+      resultView(call, () => retry(call)),
     );
   return h(
     'ul',
@@ -148,16 +149,16 @@ function resultView(call, retry) {
   if (state === 'sent') return h('p', null, 'Waiting for the cluster …');
   if (state === 'failed') return errorView(call);
   if (state === 'unknown')
-    return [
-      errorView(call),
+    return errorView(call, [
+      buttons(button('Retry', retry), button('Give up', dismiss)),
       h(
         'p',
         { class: 'small' },
+        'Push and Pop are disabled until you retry or give up. ',
         `Retry sends the same idempotency key, so until ${time(call.startedMs + KEY_RETENTION_MS)} it cannot ${operation} twice.`,
         operation === 'pop' && ' If you give up, a value may be lost.',
       ),
-      buttons(button('Retry', retry), button('Give up', dismiss)),
-    ];
+    ]);
   if (answer === undefined) return h('p', null, 'The stack is empty.');
   if (operation === 'push')
     return h('p', null, `The stack now has ${counted(JSON.parse(answer).size, 'value')}.`);
@@ -173,13 +174,22 @@ function resultView(call, retry) {
   ];
 }
 
-/** @param {Call} call */
-function errorView({ operation, state, error }) {
+/**
+ * @param {Call} call
+ * @param {Content} [wayOn] precedes the message of the node, which can be long
+ */
+function errorView({ operation, state, error }, wayOn) {
   if (error === null) return null;
   // The node's advice about keys does not concern the user, because each press of a button has a new key.
   const message = `${error.message.replace(/\.( This idempotency key will repeat [^"]*)?$/, '')} (${error.code}).`;
   let outcome = '';
   if (state === 'unknown') outcome = `The outcome is unknown: the ${operation} may have been applied.`;
   else if (operation !== 'top' && !error.isUnknown) outcome = `The ${operation} was not applied.`;
-  return h('p', { class: 'fault', role: 'alert' }, outcome, h('small', null, message));
+  return h(
+    'div',
+    { role: 'alert' },
+    h('p', { class: 'fault' }, outcome),
+    wayOn,
+    h('p', { class: 'small fault' }, message),
+  );
 }

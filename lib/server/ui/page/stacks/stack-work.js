@@ -26,10 +26,41 @@ import { stackPath } from './stack-calls.js';
 // worker-names.ts defines these names, whose form can never change.
 const WORKER_ID = /^w-[0-9a-f]{24}$/;
 const TAKEN_END = /^(w-[0-9a-f]{24})\/(0|[1-9]\d{0,15})$/;
+const TAKEN_NAME = /^(.+)\/taken\/w-[0-9a-f]{24}\/(?:0|[1-9]\d{0,15})$/s;
 const MAX_WORKED_NAME_BYTES = 220;
 
 const MAX_LISTED = 1_000;
 const MAX_SHOWN = 5;
+const DENIED = 'no permission';
+
+/**
+ * Folds the stacks of values in progress into the row of their stack, unless the prefix excludes that stack.
+ *
+ * @param {readonly Sized[]} stacks sorted by name, so a stack precedes those of its workers
+ * @param {string} prefix
+ */
+export function foldTaken(stacks, prefix) {
+  /** @type {Map<string, Sized & { taken?: number }>} */
+  const rows = new Map();
+  for (const stack of stacks) {
+    const name = TAKEN_NAME.exec(stack.name)?.[1];
+    if (name?.startsWith(prefix) !== true) rows.set(stack.name, stack);
+    else {
+      const { size = 0, taken = 0 } = rows.get(name) ?? {};
+      rows.set(name, { name, size, taken: taken + stack.size });
+    }
+  }
+  return [...rows.values()];
+}
+
+/**
+ * Whether another read could fill in a number that is unknown.
+ *
+ * @param {StackWork} work
+ */
+export function isIncomplete({ workers, taken, failed }) {
+  return [workers, taken, failed].some((part) => 'fault' in part && part.fault !== DENIED);
+}
 
 /**
  * Reads what the workers of a stack are doing. Returns null if no worker can use the name.
@@ -81,7 +112,7 @@ async function list(path, prefix, select) {
 
 /** @param {unknown} error */
 function faultOf(error) {
-  return { fault: error instanceof Refused && error.status === 403 ? 'no permission' : messageOf(error) };
+  return { fault: error instanceof Refused && error.status === 403 ? DENIED : messageOf(error) };
 }
 
 /** @param {StackWork} work */
