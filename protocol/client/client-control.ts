@@ -69,6 +69,8 @@ export interface Welcome {
   readonly progress?: true | undefined;
   /** Set if the node accepts a ping that ends its idle mode. */
   readonly wakes?: true | undefined;
+  /** Set if the node accepts commands with the flag `POLL`. */
+  readonly polls?: true | undefined;
   /** Every node sets it: it reads ordered commands. */
   readonly ordered?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
@@ -131,6 +133,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('positions') ? { positions: true } : {}),
     ...(fields.flag('progress') ? { progress: true } : {}),
     ...(fields.flag('wakes') ? { wakes: true } : {}),
+    ...(fields.flag('polls') ? { polls: true } : {}),
     ...(fields.flag('ordered') ? { ordered: true } : {}),
     ...(fields.flag('messages') ? { messages: true } : {}),
     ...membersOf(fields),

@@ -8,6 +8,7 @@ import {
   frameKind,
   frameRequestId,
   type HeaderMistake,
+  isPoll,
   isReadKind,
   isWriteKind,
   readMistake,
@@ -25,7 +26,7 @@ const UNCLOCKED = 32;
 
 /** Takes the requests that a `RequestReader` finds. The bytes are valid only during the call. */
 export interface RequestHandler {
-  /** A run of `frames` write frames with valid headers. */
+  /** A run of `frames` write frames with valid headers. Either all or none of them have the flag `POLL`. */
   onWrites(bytes: Uint8Array, start: number, end: number, frames: number): void;
   /** One frame of any other kind, with a valid header. */
   onQuery(bytes: Uint8Array, start: number, end: number): void;
@@ -86,6 +87,7 @@ export class RequestReader {
     const max = this.#splitter.maxFrameBytes;
     let runStart = start;
     let runFrames = 0;
+    let isRunOfPolls = false;
     let singles = 0;
     let at = start;
     for (;;) {
@@ -96,6 +98,12 @@ export class RequestReader {
       const mistake = isWrite ? writeMistake(bytes, at, next) : readMistake(bytes, at, next);
       if (mistake === null) kinds[kind]!++;
       if (isWrite && mistake === null) {
+        if (isPoll(bytes, at) !== isRunOfPolls) {
+          if (runFrames > 0) handler.onWrites(bytes, runStart, at, runFrames);
+          isRunOfPolls = !isRunOfPolls;
+          runStart = at;
+          runFrames = 0;
+        }
         at = next;
         runFrames++;
         if (at - runStart < MAX_RUN_BYTES) continue;

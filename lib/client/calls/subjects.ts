@@ -28,9 +28,18 @@ interface Plan {
   readonly roles: readonly (Content | 'wait')[];
   /** Whether a key follows the first name. */
   readonly hasKey: boolean;
+  /** Whether it takes something from the stack or queue of its first name, and may find nothing. */
+  readonly takes: boolean;
 }
 
-const UNKNOWN: Plan = { reach: Reach.anything, isWrite: false, seed: 0, roles: [], hasKey: false };
+const UNKNOWN: Plan = {
+  reach: Reach.anything,
+  isWrite: false,
+  seed: 0,
+  roles: [],
+  hasKey: false,
+  takes: false,
+};
 const plans = new Map<number, Plan>();
 
 /**
@@ -100,6 +109,14 @@ export class Subjects {
   }
 }
 
+/** Returns the slot of the name from which the command in `bytes[start, end)` takes something; -1 if it takes nothing. */
+export function sourceSlotOf(bytes: Uint8Array, start: number, end: number): number {
+  const { takes, seed } = planOf(opOf(bytes, start, end));
+  const at = takes ? msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0) : -1;
+  const nameEnd = at < 0 ? -1 : textEnd(bytes, at, end);
+  return nameEnd < 0 ? -1 : slotOf(hashOf(seed, bytes, at + headerBytes(bytes[at]!), nameEnd));
+}
+
 function planOf(op: number): Plan {
   let plan = plans.get(op);
   if (plan !== undefined) return plan;
@@ -126,6 +143,7 @@ function newPlan(operation: Operation): Plan {
     seed: hashOf(0x811c9dc5, type, 0, type.length),
     roles: roles.slice(0, roles.findLastIndex((role) => role !== 'none' && typeof role === 'string') + 1),
     hasKey: sends[1]?.name === 'key' && sends[1].isOptional !== true,
+    takes: isWrite && operation.empty !== undefined && roles[0] === 'own',
   };
 }
 

@@ -28,6 +28,14 @@ export type Unserved =
   /** Only queries whose sinks are full are left. */
   | 'stalled';
 
+/** A read index for a reader that has no query. */
+export interface ReadBarrier {
+  /** Infinity until the leader has confirmed it. */
+  index: Index;
+  /** No confirmation will come. */
+  isLost: boolean;
+}
+
 /**
  * Queries that wait for a read index. All queries of one turn share one request to the core, so their number hardly
  * matters.
@@ -90,6 +98,12 @@ export class PendingReads {
     this.#append(this.#open, bytes, start, end, sink);
   }
 
+  /** Asks for a read index, together with the queries of this turn. */
+  barrier(clock: Clock): Readonly<ReadBarrier> {
+    this.#open ??= newGroup(this.#tokens.next(), clock.now, this.#waiting, MIN_GROUP_BYTES);
+    return (this.#open.barrier ??= { index: Infinity, isLost: false });
+  }
+
   /** Asks for a read index that no query waits for, unless one is under way. */
   refresh(clock: Clock): void {
     if (this.#asked.size + this.#confirmed.length > 0) return;
@@ -112,6 +126,7 @@ export class PendingReads {
     if (!group) return;
     this.#asked.delete(token);
     group.index = index;
+    if (group.barrier !== null) group.barrier.index = index;
     this.#confirmed.push(group);
   }
 
@@ -231,7 +246,7 @@ export class PendingReads {
   #isLeft(group: ReadGroup): boolean {
     const { ends, recipients } = group;
     let left = 0;
-    let waits = false;
+    let waits = group.barrier !== null;
     for (let i = 0; i < recipients.length; i++) {
       const recipient = recipients[i] ?? null;
       if (recipient === null) continue;
@@ -323,7 +338,8 @@ export class PendingReads {
   }
 
   #refuse(group: ReadGroup, status: Status, message: string, code?: ErrorCode): void {
-    const { frames, ends, recipients } = group;
+    const { frames, ends, recipients, barrier } = group;
+    if (barrier !== null) barrier.isLost = true;
     for (let i = group.next; i < ends.length; i++) {
       const sink = recipients[i]?.sink;
       if (sink)
@@ -364,6 +380,7 @@ interface ReadGroup {
   index: Index;
   /** The first query that has no answer yet. */
   next: number;
+  barrier: ReadBarrier | null;
 }
 
 function newGroup(token: number, sinceMs: number, tally: Tally, firstBytes: number): ReadGroup {
@@ -378,6 +395,7 @@ function newGroup(token: number, sinceMs: number, tally: Tally, firstBytes: numb
     sinceMs,
     index: 0,
     next: 0,
+    barrier: null,
   };
 }
 

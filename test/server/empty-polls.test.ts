@@ -1,0 +1,79 @@
+// Polls through a server: each interface spares the log, and permissions and the audit log see each poll as one pop.
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import t from '../support/tap.ts';
+import { builtInMachine, Client } from '../../lib/index.ts';
+import { startServer } from '../../lib/server/index.ts';
+import { NodeCluster } from '../support/cluster/node-cluster.ts';
+import { AuthFile } from './access/support/auth-file.ts';
+
+t.test('LPOP and /sPop of an empty stack write no entries', async (t) => {
+  const cluster = await NodeCluster.start(t, 1);
+  const node = await cluster.settled();
+  const server = await startServer({ node, listen: { port: 0 } });
+  t.teardown(() => server.close());
+  const socket = connect(server.port, '127.0.0.1');
+  t.teardown(() => socket.destroy());
+  const resp = async (command: string): Promise<string> => {
+    socket.write(`${command}\r\n`);
+    return String(await once(socket, 'data'));
+  };
+  await using client = Client.local(node);
+  await client.stack('s').create();
+  const polls = {
+    LPOP: async () => t.equal(await resp('LPOP list'), '$-1\r\n'),
+    sPop: async () => {
+      const url = `http://127.0.0.1:${server.port}/sPop`;
+      t.equal((await fetch(url, { method: 'POST', body: 's' })).status, 204);
+    },
+  };
+  for (const [name, poll] of Object.entries(polls)) {
+    for (let i = 0; i < 2; i++) await poll();
+    const { lastIndex } = node.status();
+    for (let i = 0; i < 5; i++) await poll();
+    t.equal(node.status().lastIndex, lastIndex, name);
+  }
+  await client.stack('list').create();
+  await polls.LPOP();
+  t.equal(await client.stack('list').exists(), false, 'LPOP still deletes an empty list');
+});
+
+t.test('a user who may pop but not read polls, and the audit log counts each pop once', async (t) => {
+  const cluster = await NodeCluster.start(t, 1, { machineOf: () => builtInMachine() });
+  const node = await cluster.settled();
+  const file = new AuthFile(t);
+  const token = file.add('consumer', ['write']);
+  file.users['consumer']!.namespace = 'shop';
+  file.write();
+  const audit = `${file.path}.audit`;
+  const server = await startServer({
+    node,
+    listen: { port: 0 },
+    auth: file.path,
+    audit: { file: audit, writes: true },
+  });
+  t.teardown(() => server.close());
+  const client = await Client.connect({ addresses: [`127.0.0.1:${server.port}`], token });
+  t.teardown(() => client.close());
+  const stack = client.stack('s');
+  await stack.create();
+  for (let i = 0; i < 2; i++) await stack.pop();
+  const { lastIndex } = node.status();
+  for (let i = 0; i < 5; i++) t.equal(await stack.pop(), undefined);
+  t.equal(node.status().lastIndex, lastIndex);
+  await stack.push('a');
+  t.equal(await stack.pop(), 'a');
+  await client.close();
+  await server.close();
+  const lines = readFileSync(audit, 'utf8').trimEnd().split('\n');
+  const events = lines.map(
+    (line) => JSON.parse(line) as { action: string; count?: number; outcome?: string },
+  );
+  const pops = events.filter(({ action }) => action.endsWith('pop'));
+  t.equal(
+    pops.reduce((sum, { count = 1 }) => sum + count, 0),
+    8,
+  );
+  t.notOk(events.some(({ outcome }) => outcome === 'refused'));
+});
