@@ -70,7 +70,8 @@ export class Subjects {
     const count = Math.min(roles.length, arrayLength(bytes, start, end) - 1);
     let at = start + headerBytes(bytes[start]!);
     for (let i = 0; i < count; i++) {
-      at = msgpackEnd(bytes, at, end, MAX_DEPTH);
+      // The operation's number is usually one byte.
+      at = bytes[at]! < 0x80 ? at + 1 : msgpackEnd(bytes, at, end, MAX_DEPTH);
       if (at < 0) return;
       const role = roles[i];
       if (role === 'own') this.#addName(seed, bytes, at, end, hasKey);
