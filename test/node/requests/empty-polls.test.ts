@@ -125,13 +125,13 @@ t.test('a pop that is sent again gets the value of its first copy', async (t) =>
   const stack = cluster.client({ timeoutMs: 30_000 }).stack('s');
   await repeat(3, () => stack.pop());
   await cluster.settle(cluster.defaultClient.stack('s').push('a'));
-  const leader = cluster.leader!;
-  const { lastIndex } = leader.core;
-  const popped = stack.pop();
-  while (leader.core.lastIndex === lastIndex) await cluster.run(0.05);
-  while (cluster.followers.some(({ core }) => core.lastIndex === lastIndex)) await cluster.run(0.05);
-  t.equal(leader.core.commitIndex, lastIndex, 'the first copy has no answer');
-  leader.crash(false);
+  // In the network, this second client has the number 1002.
+  cluster.network.cut(cluster.leader!.id, 1002);
+  let isSettled = false;
+  const popped = stack.pop().finally(() => (isSettled = true));
+  await cluster.run(100);
+  t.equal(await cluster.settle(cluster.defaultClient.stack('s').size()), 0);
+  t.notOk(isSettled, 'the answer to the first copy is lost');
   t.equal(await cluster.settle(popped), 'a');
 });
 
