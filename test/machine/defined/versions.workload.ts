@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { AnswerFiles } from '../../../lib/log/directory/answer-files.ts';
+import type { CordwoodError } from '../../../protocol/errors.ts';
+import { REASON_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
 import { settle } from '../../../lib/node/answers/settle.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
@@ -19,7 +21,8 @@ const shop =
       collections: { orders: collection<[hasCoupon: boolean, note: number]>() },
       commands: {
         order({ orders }, [id, hasCoupon]: [string, boolean], meta) {
-          if (!hasCoupon && !accepts(meta.version)) throw new CommandError('No coupon.');
+          if (!hasCoupon && !accepts(meta.version))
+            throw new CommandError('No coupon.', { reason: 'no-coupon' });
           orders.set(id, [hasCoupon, note()]);
         },
         clear({ orders }) {
@@ -146,8 +149,14 @@ const orders: Workload = {
         await program.repeat(async () => {
           const id = program.unique();
           const hasCoupon = program.rng.next() < 0.95;
+          const hasReasons = client.partCalls.level('engine') >= REASON_LEVEL;
+          const checkReason = (error: unknown): never => {
+            const { message, reason } = error as CordwoodError;
+            if (hasReasons && message.startsWith('No coupon')) assert.equal(reason, 'no-coupon');
+            throw error;
+          };
           const { outcome } = await program.attempt(
-            () => client.send(['order', [id, hasCoupon]]),
+            () => client.send(['order', [id, hasCoupon]]).catch(checkReason),
             'BAD_COMMAND',
           );
           outcomes.set(id, outcome);
