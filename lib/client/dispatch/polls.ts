@@ -52,9 +52,9 @@ export class Polls {
     this.#route = route;
   }
 
-  /** Returns how a queued command is to leave on `connection`. */
+  /** Returns how a queued call is to leave on `connection`. */
   wayOf(call: Call, connection: NodeConnection): Way {
-    if (this.#emptyAnswers === null) return Way.command;
+    if (this.#emptyAnswers === null || !call.isCommand) return Way.command;
     const mayPoll = connection.welcome!.polls === true && this.#expectsNothing(call);
     if (!call.wantsSession) return mayPoll && connection.requests.commands === 0 ? Way.poll : Way.command;
     const session = this.#session;
@@ -67,7 +67,7 @@ export class Polls {
     return mayWait ? Way.later : Way.follower;
   }
 
-  /** Called before a command is sent, once it has its numbers. */
+  /** Called before a call is sent, once it has its numbers. */
   sent(call: Call, way: Way): void {
     const { session } = call;
     call.isPoll = way === Way.poll;
