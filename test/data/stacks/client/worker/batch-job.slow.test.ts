@@ -8,7 +8,7 @@ import { pause } from '../../../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../../../protocol/errors.ts';
 import { AuthFile } from '../../../../server/access/support/auth-file.ts';
 import { serveOneNode } from '../../../../server/support/serve-one-node.ts';
-import { contentsOf, kill, start, unknown } from '../../support/workers.ts';
+import { contentsOf, intercepted, kill, start, unknown } from '../../support/workers.ts';
 
 const warnings: string[] = [];
 const onWarning = ({ message }: Error): void => void warnings.push(message);
@@ -83,6 +83,45 @@ t.test('tx.ack changes nothing once the value has been moved back', async (t) =>
   const { done, s } = await stop(worker);
   t.strictSame([codes, done, s], [['CONFLICT'], ['a'], []]);
 });
+
+for (const hasRival of [true, false])
+  t.test(
+    `tx.ack after a lost lease applies once, ${hasRival ? 'beside another' : 'without another'} worker`,
+    async (t) => {
+      const { cluster, client, contents } = await start(['a']);
+      let isCutOff = false;
+      const stack = intercepted(client, 's', (_, send) => (isCutOff ? unknown() : send()));
+      const stopping = new AbortController();
+      const outcomes: unknown[] = [];
+      const late = async (value: unknown, context: StackHandlerContext): Promise<void> => {
+        isCutOff = true;
+        await pause(client.partCalls.runtime, 5000);
+        t.strictSame((await contentsOf(client))['locks'], undefined, 'the lease has expired');
+        outcomes.push(
+          await record(client, value, context).then(
+            () => 'committed',
+            (error: unknown) => (error as CordwoodError).code,
+          ),
+        );
+        isCutOff = false;
+        stopping.abort();
+      };
+      const workers = [stack.work(late, { signal: stopping.signal, leaseMs: 1000 })];
+      await cluster.until('the handler', () => isCutOff, 5000);
+      const rival = cluster.client();
+      if (hasRival)
+        workers.push(
+          rival
+            .stack('s')
+            .work((value, context) => record(rival, value, context), { untilEmpty: true, leaseMs: 1000 }),
+        );
+      await cluster.settle(Promise.all(workers), 30_000);
+      t.strictSame(
+        [outcomes, await contents()],
+        [[hasRival ? 'CONFLICT' : 'committed'], { done: ['a'], s: [] }],
+      );
+    },
+  );
 
 t.test('a transaction with an unknown outcome applies once, whether or not it has run', async (t) => {
   const { cluster, client, contents } = await start(['ran', 'late']);
