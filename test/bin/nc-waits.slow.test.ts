@@ -139,8 +139,10 @@ t.test('a write waits for the earlier ones after a reply that is large for the w
     [32_768, 'x'.repeat(600), 2],
   ] as const) {
     const answers: (() => void)[] = [];
-    const answer = { status: Status.ok, body: encodeValue(value) };
-    const client = { command: () => new Promise((resolve) => answers.push(() => resolve(answer))) };
+    const body = encodeValue(value);
+    const write = (_options: unknown, _bytes: number, decode: (...answer: unknown[]) => unknown) =>
+      new Promise((resolve) => answers.push(() => resolve(decode(Status.ok, body, 0, body.length))));
+    const client = { requestWriter: { write } };
     const [input, output] = [new PassThrough(), new PassThrough()];
     const ended = converse(client as unknown as Client, input, output, { timeout: 60_000, window }, false);
     input.write('send 1\nsend 2\n');
