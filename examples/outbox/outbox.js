@@ -6,7 +6,14 @@ export function addJob(db, queue, value) {
   return db.query('INSERT INTO outbox (queue, value) VALUES ($1, $2)', [queue, JSON.stringify(value)]);
 }
 
-/** Turns up to 100 rows into jobs, and returns their number. `db` is one connection, not a pool. */
+/**
+ * Turns up to 100 rows into jobs, and returns their number. `db` is one connection, not a pool.
+ *
+ * Call it in a loop in any number of replicas, and pause when it returns 0 or fails. If a relay dies before its commit,
+ * the next one gets the same rows. A marker in the map `outbox` prevents a second push, provided that the next relay
+ * runs within seven days. With BullMQ, add the job with `deduplication: { id, ttl }` instead. A job's `key` or `jobId`
+ * is not enough, because it prevents duplicates only while the job exists.
+ */
 export async function relay(db, client) {
   await db.query('BEGIN');
   try {

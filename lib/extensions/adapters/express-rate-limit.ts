@@ -25,7 +25,7 @@ export interface RateLimitStoreOptions {
   readonly prefix?: string | undefined;
   /**
    * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
-   * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
+   * wait for the cluster, but a key can exceed its limit; see `RateLimit`. Default 0: every hit is counted exactly.
    */
   readonly syncMs?: number | undefined;
 }
@@ -39,6 +39,9 @@ export interface Hits {
 /**
  * Counts requests in the counters `rate:PREFIXKEY`. Without a majority, a request fails after the client's timeout, or
  * passes if the limiter has `passOnStoreError`. With `syncMs`, each replica continues to limit on its own.
+ *
+ * Without `syncMs`, even a refused request is a write. With it, `get` can answer from the local count. Permissions by
+ * name must allow the counters with the prefix `rate:`.
  *
  * @example
  * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore({ client }) }));

@@ -68,6 +68,10 @@ const MAX_REMEMBERED = 10_000;
 /**
  * Keeps sessions as JSON. Without a majority, a request that has a session fails after the client's timeout.
  *
+ * An outage logs nobody out, but a login seems to succeed unless it awaits `req.session.save`. A session that exceeds
+ * one request is refused with `TOO_LARGE`, and its old value is deleted. Permissions by name must allow the maps with
+ * the prefix `session:`.
+ *
  * @example
  * app.use(session({ store: new SessionStore({ client }), secret, resave: false, saveUninitialized: false }));
  */
@@ -187,6 +191,9 @@ export class SessionStore extends session.Store {
   /**
    * Extends a session's lifetime. Never recreates an expired or destroyed session, or overwrites another request's
    * change.
+   *
+   * An unchanged session is extended only when its expiry would move by 5% of its lifetime or one minute, so it can
+   * expire that much earlier than its cookie.
    */
   override touch(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
     return answer(done, async () => {

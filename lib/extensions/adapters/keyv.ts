@@ -36,6 +36,10 @@ export interface KeyvCordwoodOptions {
   /**
    * The size budget of the Keyv namespace, for keys and values. A write that exceeds it evicts the entries that were
    * written longest ago. By default, nothing is evicted.
+   *
+   * Under Keyv 6, a store starts empty when you add or remove `maxBytes`, because it then uses a different map. If you
+   * add `maxBytes` to a cache whose entries do not expire, the old replicas can serve outdated values until they stop.
+   * To remove the old entries, call `clear()` on a store without `maxBytes`.
    */
   readonly maxBytes?: number | undefined;
   /**
@@ -43,6 +47,9 @@ export interface KeyvCordwoodOptions {
    * writes are, a refused write never deletes the old value, and no budget evicts what it has written.
    * Existing entries stay. Default true: when space is short,
    * writes are refused before those of other data.
+   *
+   * A budget of another store in the same namespace can still evict entries that were written before you set this
+   * option.
    */
   readonly cache?: boolean | undefined;
 }
@@ -67,6 +74,9 @@ interface Target {
  * `keyv:keyv`. Create one store for each Keyv instance.
  *
  * Without a majority, calls fail after the client's timeout. Keyv then emits `error`, and reports a miss or false.
+ *
+ * Keyv 6 rejects instead, unless it has an `error` listener. A value that exceeds one request is refused with
+ * `TOO_LARGE`. Permissions by name must allow the maps with the prefix `keyv:`.
  *
  * @example
  * const keyv = new Keyv({ store: new KeyvCordwood(client, { maxBytes: 100_000_000 }) });

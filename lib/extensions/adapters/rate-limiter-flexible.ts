@@ -53,6 +53,13 @@ const KNOWN_OPTIONS: readonly string[] = [
  * Counts points in the counters `rate:KEYPREFIX:KEY`. Without a majority, a call rejects with an `Error` after the client's
  * timeout, or goes to the `insuranceLimiter`. With `syncMs`, each replica continues to limit on its own.
  *
+ * Without `syncMs`, even a refused request is a write, which `inMemoryBlockOnConsumed` avoids. With `syncMs`, `get` can
+ * answer from the local count, but blocks are still stored in the cluster. Another replica learns of a block when it
+ * next sends its count for that key. Without a majority, `block` and `set` then resolve within a second, apply to this
+ * replica, and are retried.
+ *
+ * `get` returns null for 0 consumed points. Permissions by name must allow the counters with the prefix `rate:`.
+ *
  * @example
  * const logins = new RateLimiterCordwood({ storeClient: client, points: 5, duration: 60 });
  */
@@ -71,7 +78,7 @@ export class RateLimiterCordwood extends StoreLimiter {
       readonly storeClient: Client;
       /**
        * Counts hits in this process, and merges them with those of other replicas at this interval. A request then does not
-       * wait for the cluster, but a key can exceed its limit; see docs/web.md. Default 0: every hit is counted exactly.
+       * wait for the cluster, but a key can exceed its limit; see `RateLimit`. Default 0: every hit is counted exactly.
        */
       readonly syncMs?: number | undefined;
     },

@@ -42,6 +42,13 @@ export interface SocketAdapterOptions {
  * sockets receive an event immediately, even without a quorum. With the default options, the sockets of other
  * servers miss the event if no quorum is available within the client's timeout.
  *
+ * - Without a majority, `fetchSockets` and acknowledgements time out. With `durable: false`, broadcasts continue
+ *   between the replicas that can reach each other.
+ * - An event that exceeds one request reaches only the server's own sockets, and `onError` is called.
+ * - A close waits at most a second to publish the last events. For a larger backlog, await `client.drain()` first.
+ * - As with the Redis adapter, Socket.IO cannot recover connection state.
+ * - Permissions by name must allow the maps with the prefixes `socket.io:` and `topic:socket.io:`.
+ *
  * @example
  * const io = new Server(httpServer, { adapter: createAdapter(client) });
  */

@@ -82,6 +82,8 @@ const TIME_TO_LIVE = 'cordwoodTimeToLive';
  * higher ids. The queues in Redis stay paused, and get one hash that says what was copied. So a second run copies only the
  * jobs that have come since, or continues after a failure.
  *
+ * New job IDs start a million above the last ID that Redis assigned.
+ *
  * @param queues all queues that flows connect must be in one call
  * @example
  * const reports = await copyFromRedis([new Queue('mail', { connection: { host: 'redis' } })], { addresses });

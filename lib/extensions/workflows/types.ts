@@ -20,6 +20,8 @@ export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEve
    * The version of the code. Raise it if older code must not continue runs that this code has worked on. Workers
    * with a lower version skip such runs while a worker with the higher version is alive. After that, they hold
    * such runs. Default 0.
+   *
+   * Older workers hold such a run once the newer workers have been gone for 20 seconds.
    */
   readonly version?: number | undefined;
 }
@@ -103,7 +105,11 @@ export interface RunListOptions extends RunCallOptions {
 
 /** The argument of a step's function. */
 export interface StepContext {
-  /** The same in each attempt of this step, and different for all other steps and runs. Pass it on as an idempotency key. */
+  /**
+   * The same in each attempt of this step, and different for all other steps and runs. Pass it on as an idempotency key.
+   *
+   * The key also stays the same after a restore.
+   */
   readonly key: string;
   /** Aborts at the time limit, when the run ends or is cancelled, and when this worker must give up the run. */
   readonly signal: AbortSignal;
@@ -111,13 +117,24 @@ export interface StepContext {
   readonly tries: number;
 }
 
-/** Declares how a deployment has changed a step, a sleep, a wait or a child. */
+/**
+ * Declares how a deployment has changed a step, a sleep, a wait or a child.
+ *
+ * A sleep or timeout that has started keeps its deadline, whatever the new code says.
+ */
 export interface StepChange {
   /** The step's previous name. The step keeps the results and the idempotency key of that name. */
   readonly formerly?: string | undefined;
   /**
    * Declares that existing runs also execute this step, even if they are already past this point. It must not
    * replace another step.
+   *
+   * For example, suppose that the step `charge` also sends a receipt, and you move that work into a new step. With
+   * `added: true`, runs that have completed `charge` would send the receipt again. Without any declaration, so would a
+   * run whose journal ends just after `charge`. If you branch on `run.lowestVersion`, only new runs execute the new
+   * step.
+   *
+   * To add a race, also give this option to each of its steps.
    */
   readonly added?: boolean | undefined;
 }
@@ -136,6 +153,8 @@ export interface StepOptions<Result = unknown> extends StepChange {
    * Maximum number of times the step's function is started, including starts that a crash or an outage
    * interrupted. With 1, the step runs at most once. A step that uses up its starts without a result fails. Each
    * start costs one more write. Default: no limit.
+   *
+   * A step that fails for this reason may have taken effect.
    */
   readonly maxRuns?: number | undefined;
   /** Retry delay after the first failure. It doubles with each further failure. Default 1 s. */
@@ -150,7 +169,11 @@ export interface StepOptions<Result = unknown> extends StepChange {
 
 /** Options of `run.waitFor` and `run.waitForAny`. */
 export interface EventOptions extends StepChange {
-  /** The wait resolves to undefined after this time. Default: it lasts until the event comes. */
+  /**
+   * The wait resolves to undefined after this time. Default: it lasts until the event comes.
+   *
+   * An event that arrives too late is kept for the next wait.
+   */
   readonly timeoutMs?: number | undefined;
   /**
    * The name that this wait had before a deployment. The wait inherits the event or timeout that a run recorded
@@ -183,6 +206,14 @@ export interface RunSteps<Events = AnyEvents> {
   /**
    * Calls `work` until it succeeds, stores its result, and resolves to the stored form of the result. If the step
    * has a stored result already, `work` is not called.
+   *
+   * The stored form can differ from the result: a `URL` becomes a string, unless a `schema` converts it back. Only
+   * waits for the same events may share a name.
+   *
+   * Steps may run in parallel, with `Promise.all` or `run.map`. Hold an in-process lock only inside a step, because a
+   * waiting run is dropped from memory and would never release it. If you await the promise of an `async` function only
+   * later, attach `.catch(() => {})` to prevent an unhandled rejection. Wait for all parallel steps to end before you
+   * undo any of them, as `run.map` and `Promise.allSettled` do.
    *
    * @throws StepError after its last attempt, or after an `UnrecoverableError`
    */
@@ -222,6 +253,9 @@ export interface RunSteps<Events = AnyEvents> {
    * Starts a run of a workflow, and resolves to its result. The child is cancelled if this run is cancelled or
    * ends first.
    *
+   * A child is a separate run, with its own journal and limits. Retrying the parent also retries the child. To start a
+   * run that outlives this one, use `tx.workflow(…).start` in `run.transaction`.
+   *
    * @throws StepError if the child fails, or is cancelled
    */
   child<Input, Result>(
@@ -235,6 +269,9 @@ export interface RunSteps<Events = AnyEvents> {
    * Calls all branches, and resolves to the name and value of the first that ends, or throws that branch's error.
    * The winner is stored, so it is the same in each replay. The others are stopped: their waits take no event, the
    * signals of their steps abort, and their children are cancelled.
+   *
+   * The losing branches do not execute their `finally` blocks, and their running steps may still succeed. An event that
+   * a losing branch has already received is not delivered again, so a wait should be the last operation in its branch.
    */
   race<Branches extends Record<string, () => unknown>>(
     name: string,
@@ -267,6 +304,13 @@ export interface RunSteps<Events = AnyEvents> {
   /**
    * Registers a function that undoes work if the run is cancelled later. The function may execute steps. Functions
    * are called in reverse order of registration. Requires `undoOnCancel`.
+   *
+   * If a step or child can take effect without returning a result, call `onCancel` before you start it. If you cancel a
+   * failed run whose error handling has already executed a step, the run is held before any new undo step, until you
+   * `resume` it.
+   *
+   * Use `version` to add a step before an `onCancel` call, because a cancelled run executes no added steps, and would
+   * be held.
    */
   onCancel(undo: () => unknown): void;
 
@@ -302,7 +346,21 @@ export interface RunFailure {
   readonly step?: string | undefined;
 }
 
-/** Why a run is held: its code disagrees with its journal, or has a bug. */
+/**
+ * Why a run is held: its code disagrees with its journal, or has a bug.
+ *
+ * | a run is held if | it continues automatically |
+ * |---|---|
+ * | its code skips, reorders or adds steps without declaring that | when the code matches the journal |
+ * | its code throws anything but a `StepError` or an `UnrecoverableError`, or ends without awaiting a step or child | when corrected code matches the journal |
+ * | an input or event fails its schema, a child's `id` is taken, or a step's last attempt meets a bug, such as a `TypeError` | when a worker starts, after a growing delay |
+ * | that step has `maxTries: 1`, or a step's result cannot be stored | when you raise `version`; the step runs again, within its `maxRuns` |
+ * | it keeps crashing its workers | when you raise `version` |
+ * | it has a higher `version` than any worker, as after a rollback | when a worker has at least that version |
+ *
+ * If the corrected code would skip a step that has already run, such as a refund that the bug triggered, the run stays
+ * held until you call `fail` or `resume`.
+ */
 export interface RunHold {
   readonly reason: string;
   /** The step at which the code diverges from the journal. */

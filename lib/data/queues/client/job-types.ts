@@ -5,7 +5,13 @@ import type { CallOptions, CommandOptions } from '../../../client/options.ts';
 
 /** Per-job options that can be set when a job is pushed. */
 export interface JobOptions {
-  /** The W3C trace context that workers get with the job. Default: that of OpenTelemetry, if the app uses it. */
+  /**
+   * The W3C trace context that workers get with the job. Default: that of OpenTelemetry, if the app uses it.
+   *
+   * With an OpenTelemetry SDK and its context manager, the push has the span `send QUEUE`, and each attempt the span
+   * `process QUEUE`. The span of a batch only links to the `send` spans of its jobs. A job that is pushed with an
+   * `idempotencyKey` stores no trace context.
+   */
   readonly traceparent?: string | undefined;
   /**
    * Delay before the job can be taken. Fractions are rounded up, and a negative value means no delay. Default: no
@@ -14,9 +20,18 @@ export interface JobOptions {
   readonly delayMs?: number | undefined;
   /** Earliest time at which the job can be taken, as a date or in milliseconds since 1970. It may be in the past. */
   readonly runAt?: Date | number | undefined;
-  /** The job's group, such as a customer. Groups are served in turn, and each has its own limits. 1 to 255 bytes. */
+  /**
+   * The job's group, such as a customer. Groups are served in turn, and each has its own limits. 1 to 255 bytes.
+   *
+   * A group with a million jobs delays the next job of another group by only one turn.
+   */
   readonly group?: string | undefined;
-  /** From −1000 to 1000, default 0. Within a group, no job is taken while one with a higher priority waits. */
+  /**
+   * From −1000 to 1000, default 0. Within a group, no job is taken while one with a higher priority waits.
+   *
+   * Low-priority jobs can therefore starve. Retried and delayed jobs keep their position, but a postponed job moves
+   * behind the waiting jobs of its group and priority.
+   */
   readonly priority?: number | undefined;
   /** Maximum number of times the job is tried. Default: the queue's setting. */
   readonly maxTries?: number | undefined;
@@ -75,6 +90,9 @@ export interface JobsOptions {
    * How long `close` of the client or its node waits for running jobs before it gives them back. Their signals
    * abort when a fifth of this period remains, and a handler that uses its signal then gets the full period again.
    * Default 3 s.
+   *
+   * The jobs that are given back do not lose an attempt. Earlier writes then have a grace period for their responses,
+   * and other calls reject with `CLOSED`. To let all calls finish, await `client.drain()` before you close.
    */
   readonly closeGraceMs?: number | undefined;
 }
@@ -296,7 +314,12 @@ export interface QueueSettings {
    * when the one before it is done or has failed permanently. Default 0: no limit.
    */
   readonly maxTaken?: number | undefined;
-  /** Maximum number of attempts that begin in any minute. Default 0: no limit. */
+  /**
+   * Maximum number of attempts that begin in any minute. Default 0: no limit.
+   *
+   * The limit applies across all workers. It does not space jobs evenly, and can be exceeded briefly if a worker or a
+   * disk stalls.
+   */
   readonly perMinute?: number | undefined;
   /** Like `maxTaken`, for each group. */
   readonly groupMaxTaken?: number | undefined;

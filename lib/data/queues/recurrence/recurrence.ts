@@ -4,7 +4,21 @@ import { plan, UNPLANNED } from './schedule-rule.ts';
 
 /* What the callers of `schedule` do, because replicas must not. */
 
-/** The times of recurring jobs, in one of two forms. */
+/**
+ * The times of recurring jobs, in one of two forms.
+ *
+ * After an outage, a job runs once, and its `dueMs` is the time of the first missed run.
+ *
+ * - If daylight saving skips 02:30, `30 2 * * *` runs at 03:30. If 02:30 comes twice, it runs the first time, whereas
+ *   `30 * * * *` runs both times.
+ * - Only the clocks of a majority of the nodes matter. If they are set back by less than 3 hours, no run is repeated.
+ *
+ * Steps restart each hour, day or month, and must not be longer than that. If neither day field begins with `*`, a
+ * match in either is sufficient, as in Vixie cron: `0 0 13 * fri` runs on each 13th and on each Friday. Otherwise, both
+ * must match.
+ *
+ * Name a time zone as in `Europe/London`. Ambiguous abbreviations such as `BST` are refused.
+ */
 export type Recurrence =
   | { readonly everyMs: number; readonly cron?: undefined; readonly tz?: undefined }
   | {

@@ -23,6 +23,33 @@ const SWEEP_POLL_MS = 25;
 /**
  * Makes BullMQ keep its queues in Cordwood. The `connection` option is then a `Client`, or the options of one.
  *
+ * When nodes fail:
+ * - If the leader dies, calls wait for a new leader, and each is applied exactly once. Active jobs keep their locks.
+ * - Without a quorum, calls wait, and their queue or worker emits `error` every few seconds. `queue.close()` ends the
+ *   waiting calls after 5 s.
+ * - When a disk, memory or a quota is full, new jobs are rejected. Workers continue while the reserve lasts
+ *   (docs/sizing.md), and then wait. Remove finished jobs to free space.
+ *
+ * Differences from Redis, besides those in docs/bullmq.md:
+ * - A waiting job uses about 250 bytes in addition to its name, data and options.
+ * - `addBulk` is not atomic, as with Redis. If the parent of one job is missing, the call rejects, but the other jobs
+ *   are added.
+ * - A flow is added completely or not at all, but workers may start on a large flow before all of its jobs have been
+ *   added.
+ * - Large operations run in batches, so a range of more than 5,000 jobs is not a point-in-time view. `drain`, `clean`
+ *   and the removal of more than 1,000 descendants also run in batches. More than 5,000 failed children are ordered by
+ *   key.
+ * - Events older than 10 s are trimmed once a queue has 8 MiB of them, in addition to `streams.events.maxLen`. A full
+ *   cluster also drops old events.
+ * - Numeric strings are treated as numbers, even where BullMQ on Redis ignores them, as in `delay: '5000'`.
+ * - Cursors of `getDependencies` are positions, and a page has at most `count` children.
+ * - `getWorkers` lists a killed worker for up to a minute, counted from the next election if there is one.
+ * - A worker takes jobs for many free slots at once. If it is paused or closed at that moment, the jobs that it has not
+ *   begun emit `active` and `waiting`, and do not count as started.
+ * - In a worker, `updateProgress` and `log` need no `await`: an update that cannot be stored emits `error`. Both reject
+ *   if the job was removed.
+ * - Errors are truncated to 1 MiB, and further while space is short.
+ *
  * @throws TypeError if the connection is neither
  * @example
  * setDefaultBackendFactory(createCordwoodBackend);

@@ -171,6 +171,10 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    * Sends an event to a run; the event is stored until the run waits for it. A retry with the same
    * `idempotencyKey` does not add a second event.
    *
+   * Each event goes to one wait, in the order in which the events were stored. A key is retained for 30 days. A run can
+   * end without receiving an event, which the worker reports to `onError`. `start` and `send` are transactions, so
+   * await each before you make a call that depends on it.
+   *
    * @throws CordwoodError `NOT_FOUND` if there is no such run, `CONFLICT` if it is done or cancelled, `LIMIT`, `TOO_LARGE`; with
    *   `untilReceived` also `RUN_FAILED`, after which a retry may still receive the event
    */
@@ -225,6 +229,10 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   /**
    * Continues a failed run from the step that failed. If the run is still running, steps that are waiting for a
    * retry are retried immediately. Resolves to false if there was nothing to do.
+   *
+   * The steps and children that failed last get new attempts. A failed step is not retried if the run has started other
+   * steps since the failure, because goods must not be shipped after a refund. If the step is safe to retry, list it:
+   * `retry(id, { steps: ['ship'] })`.
    *
    * @throws CordwoodError `NOT_FOUND`, and `CONFLICT` if it is done or cancelled, or would only fail again
    */
@@ -371,6 +379,11 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   /**
    * Executes runs, up to `concurrency` at a time, until `signal` aborts or the client closes. Running steps then
    * finish, and other workers continue their runs.
+   *
+   * The worker stops like a queue worker. If it dies, its runs continue elsewhere after `leaseMs`, by default 30 s.
+   * Runs are executed as jobs in the queue `workflow:NAME`, so that queue's limits, `pause` method, traces and alerts
+   * apply to them. A worker needs the `workflow` role for its own workflow, and for the workflows of parents and
+   * children.
    */
   async work(options: WorkflowWorkOptions = {}): Promise<void> {
     checkArguments('workflow.work', arguments, 0);
