@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { checkLinearizable, type Operation } from '../../../lib/testing/checks/linearizability.ts';
-import { type StackInput, stackModel, type StackOutput } from '../../../lib/testing/checks/stack-model.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { type ApiName, apiNames, openApi, type Request } from '../../sim/pairs/apis.ts';
 import { type Program, unless } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
+import { checkLinearizable } from '../../support/cluster/check-linearizable.ts';
+import { EMPTY, type Op } from '../../support/cluster/history.ts';
 
 const stack = 'polled';
 
@@ -28,46 +28,45 @@ const polling = (name: ApiName): Workload => ({
   name: `stacks: polls, ${name}`,
   canEmbed: name === 'client',
   create() {
-    const history = new Set<Operation<StackInput, StackOutput>>();
+    const history = new Set<Op>();
+    /** Records a push of `value`, or a pop if that is null. Resolves to whether it has found the stack empty. */
     const record = async (
       program: Program,
-      input: StackInput,
-      call: () => Promise<unknown>,
-    ): Promise<void> => {
+      value: string | null,
+      call: () => Promise<Op['result'] | undefined>,
+    ): Promise<boolean> => {
+      const made = { client: program.name, stack, value, callMs: program.nowMs, error: '' };
+      const kind = value === null ? 'pop' : 'push';
       // The program may die during the call.
-      const open = {
-        client: program.name,
-        input,
-        output: undefined,
-        callMs: program.nowMs,
-        returnMs: Infinity,
-      };
+      const open: Op = { ...made, kind, endMs: Infinity, outcome: 'unknown', result: null };
       history.add(open);
-      const result = await program.attempt(call);
-      if (result.outcome !== 'unknown') history.delete(open);
-      if (result.outcome !== 'applied') return;
-      history.add({ ...open, output: (result.value ?? null) as StackOutput, returnMs: program.nowMs });
-      if (input.kind === 'pop' && result.value !== undefined) program.progress();
+      const answer = await program.attempt(call);
+      if (answer.outcome !== 'unknown') history.delete(open);
+      if (answer.outcome !== 'applied') return false;
+      const result = answer.value ?? EMPTY;
+      history.add({ ...open, endMs: program.nowMs, outcome: 'ok', result });
+      if (kind === 'pop' && result !== EMPTY) program.progress();
+      return result === EMPTY;
     };
     return {
       async main(program) {
         const api = await openApi(name, program);
         const poll = async (): Promise<void> => {
           for (let i = 0; i < 4 && !program.stopping.aborted; i++)
-            await record(program, { kind: 'pop', stack }, () => unless('NOT_FOUND', api.send(pop)));
+            await record(program, null, () => unless('NOT_FOUND', api.send(pop)));
         };
         const fill = async (): Promise<void> => {
           await sleep(pick(program.rng, [0, 50, 150]));
           const value = program.unique();
-          await record(program, { kind: 'push', stack, value }, () => api.send(push(value)));
+          await record(program, value, () => api.send(push(value)));
         };
         await program.repeat(fill, poll, poll);
       },
       async verify(program) {
         const handle = (await program.connect()).stack<string>(stack);
-        await record(program, { kind: 'drain', stack }, async () => (await handle.popMany(10_000)).join(' '));
-        const verdict = checkLinearizable(stackModel(), [...history]);
-        if (!verdict.ok) assert.fail(verdict.explanation);
+        while (!(await record(program, null, () => handle.pop())));
+        const { linearizable, undecided, stuckAt } = checkLinearizable([...history]);
+        assert(linearizable, `${undecided ? 'undecided' : 'not linearizable'} at ${JSON.stringify(stuckAt)}`);
         await handle.drop();
       },
     };
