@@ -5,6 +5,7 @@ import { GIVE_BACK_KEY_PREFIX } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
 import { forgetAbort, listenForAbort } from '../client/calls/abort-signals.ts';
+import type { TakeTurns } from '../client/calls/decode-traits.ts';
 import type { Client } from '../client/client.ts';
 import { isRetryable } from '../client/retry.ts';
 import { dataTypeOf } from './data-type.ts';
@@ -25,8 +26,8 @@ export interface Waiter {
   readonly endings: readonly AbortSignal[];
   /** Returns the client for giving back what was taken, if the caller's own might not be allowed to. */
   readonly ownClient?: (() => Client) | undefined;
-  /** The time that the request has already waited for memory. It counts towards the next wait, and is then reset. */
-  waitedMs?: number;
+  /** Returns the turns of a pop, move or take. Its wait for a turn ends with `signal`. */
+  readonly turnsUntil?: ((signal: AbortSignal) => TakeTurns) | undefined;
 }
 
 /**
@@ -41,12 +42,7 @@ export async function runWhileConnected(
   call: RunOptions,
   waiter: Waiter,
 ): Promise<Result | null> {
-  const { socket, endings, ownClient, waitedMs = 0 } = waiter;
-  if (waitedMs > 0) {
-    const waitMs = Math.max(1, Math.ceil((request.fields['waitMs'] as number) - waitedMs));
-    request = { ...request, fields: { ...request.fields, waitMs } };
-    waiter.waitedMs = 0;
-  }
+  const { socket, endings, ownClient, turnsUntil } = waiter;
   const over = new AbortController();
   // Without a reason, each abort would create a DOMException, and thousands of callers can leave at once.
   const end = (): void => over.abort(CALLER_LEFT);
@@ -56,7 +52,8 @@ export async function runWhileConnected(
   for (const event of ['end', 'close']) socket.once(event, end);
   if (hasLeft() || endings.some(({ aborted }) => aborted)) end();
   try {
-    const result = await runOperation(client, request, { ...call, signal: over.signal });
+    const { signal } = over;
+    const result = await runOperation(client, request, { ...call, signal, turns: turnsUntil?.(signal) });
     if (
       result !== null &&
       hasLeft() &&

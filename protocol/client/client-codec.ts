@@ -93,7 +93,7 @@ export function queryStalenessMs(bytes: Uint8Array, at: number): number {
   return given === 0 ? DEFAULT_STALENESS_MS : given;
 }
 
-/** Writes a ping. `flags` is 0, or `AWAITS_COMMIT` if the node's welcome has `wakes`. */
+/** Writes a ping. `flags` may have `AWAITS_COMMIT`, and with it `ASKS_FOR_DELAY` if the node's welcome has `delays`. */
 export function encodePing(out: ByteWriter, requestId: number, flags = 0): void {
   endFrame(out, beginFrame(out, Kind.ping, flags, requestId));
 }

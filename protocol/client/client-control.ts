@@ -71,6 +71,8 @@ export interface Welcome {
   readonly wakes?: true | undefined;
   /** Set if the node accepts commands with the flag `POLL`. */
   readonly polls?: true | undefined;
+  /** Set if the node accepts a ping with `ASKS_FOR_DELAY`. */
+  readonly delays?: true | undefined;
   /** Every node sets it: it reads ordered commands. */
   readonly ordered?: true | undefined;
   /** Set if the node accepts the frames for direct messages. */
@@ -134,6 +136,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('progress') ? { progress: true } : {}),
     ...(fields.flag('wakes') ? { wakes: true } : {}),
     ...(fields.flag('polls') ? { polls: true } : {}),
+    ...(fields.flag('delays') ? { delays: true } : {}),
     ...(fields.flag('ordered') ? { ordered: true } : {}),
     ...(fields.flag('messages') ? { messages: true } : {}),
     ...membersOf(fields),

@@ -179,3 +179,20 @@ t.test('the pause grows with each fruitless change of node, and a result resets 
     await rig.time(pushed);
   }
 });
+
+t.test('a pop with the default timeout waits while its value arrives, but not on a dead link', async (t) => {
+  const rig = new Rig(3);
+  const client = await rig.connect({ timeoutMs: 5000 });
+  const stack = client.stack('s');
+  const value = 'x'.repeat(600_000);
+  await rig.time(Promise.all([stack.push(value), stack.push(value)]));
+  rig.impairClients({ bytesPerMs: 50 });
+  const popped = stack.pop();
+  t.ok((await rig.time(popped)) > 10_000);
+  t.ok((await popped) === value);
+  const lost = stack.pop().catch((error: unknown) => error);
+  await rig.run(7000);
+  rig.impairClients({ lossRate: 1 });
+  t.ok((await rig.time(lost)) < 15_000);
+  t.match(await lost, { code: 'TIMEOUT', outcome: 'unknown' });
+});

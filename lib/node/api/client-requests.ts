@@ -4,16 +4,18 @@ import {
   frameKind,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
-import { AWAITS_COMMIT, Kind, Status } from '../../../protocol/constants.ts';
+import { ASKS_FOR_DELAY, AWAITS_COMMIT, Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { awaitsTransfer, type TransferDeps } from '../links/awaits-transfer.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { ReadRouter } from '../requests/read-router.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
 
-export interface ClientRequestsDeps extends Pick<CommonDeps, 'loop' | 'replies' | 'quiescence'> {
+export interface ClientRequestsDeps
+  extends TransferDeps, Pick<CommonDeps, 'loop' | 'replies' | 'quiescence'> {
   readonly readRouter: ReadRouter;
   readonly admin: Admin;
   readonly view: NodeView;
@@ -76,10 +78,11 @@ export class ClientRequests {
    * timeout would begin only after the leader's own had expired.
    */
   #answerPing(flags: number): Uint8Array | undefined {
-    if (flags !== AWAITS_COMMIT) return undefined;
+    if ((flags & ~ASKS_FOR_DELAY) !== AWAITS_COMMIT) return undefined;
     const { quiescence } = this.#deps;
     quiescence.end();
-    return quiescence.awaitsQuorum ? encodeValue(true) : undefined;
+    if (quiescence.awaitsQuorum) return encodeValue(true);
+    return flags !== AWAITS_COMMIT && awaitsTransfer(this.#deps) ? encodeValue('transfer') : undefined;
   }
 
   /**

@@ -22,6 +22,7 @@ import type { AnswerMemory } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { REVOKED } from '../access/auth-context.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
+import { ConnectionTakes } from '../memory/take-memory.ts';
 import { LargeAnswers } from './large-answers.ts';
 import { Connection, FIRST_OUT_BYTES } from '../connections/connection.ts';
 import { Hold } from '../connections/flow.ts';
@@ -49,6 +50,11 @@ export class BinaryConnection extends Connection {
   readonly memoryPerByte = 2;
   /** The library sends its renewals and acknowledgements on the same connection, behind the upload. */
   readonly uploadsSkipLine = true;
+  readonly takes: ConnectionTakes = new ConnectionTakes(
+    this.server.memory.takes,
+    this.server.node,
+    this.socket,
+  );
   #nextPositionMs = 0;
   /** Null until the first large answer. */
   #large: LargeAnswers | null = null;
@@ -140,9 +146,11 @@ export class BinaryConnection extends Connection {
     const { flow, intake } = this;
     if (flow.unsent.holdsOnlyCopies && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
     // Any other large answer may be a popped value. Reservations do not tell, because one can precede its answer.
-    const reserved = this.#large?.take();
-    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads)
+    const reserved = this.takes.addAnswered(frames, this.#large?.take());
+    if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads) {
       flow.unsent.holdsOnlyCopies = true;
+      this.takes.expectMore();
+    }
     this.#largeReads = 0;
     const state = intake.wantsPositions ? this.server.node.replica : undefined;
     if (state !== undefined && state.timeMs >= this.#nextPositionMs && this.auth?.needsLogin !== true) {

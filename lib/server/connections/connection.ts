@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { setTimeout } from 'node:timers';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { releaseBuffer, takeBuffer } from '../../../protocol/spare-buffers.ts';
 import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
@@ -6,7 +7,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Recipient } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
-import { NO_LOGIN, refusalOf, type AuthContext } from '../access/auth-context.ts';
+import { LAST_ANSWERS_MS, NO_LOGIN, refusalOf, type AuthContext } from '../access/auth-context.ts';
 import { FREE_BYTES } from '../memory/input-memory.ts';
 import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
 import { remoteOf, remoteText } from '../proxies.ts';
@@ -55,6 +56,8 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Sent after the last answer. */
   #endReason: ErrorBody | undefined;
   #isClosed = false;
+  /** Whether the caller is no longer accepted, and its last replies may have popped values. */
+  #isDismissedWriter = false;
   /** Whether the connection began without any permission. */
   #beganWithoutRights = false;
   /** Ends the current wait: at first for a required login, at the end for the client's FIN. */
@@ -185,6 +188,26 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     this.#finishIfAnswered();
   }
 
+  /**
+   * Like `end`, for a caller that is no longer accepted. A query may wait up to a minute for a change, so no request gets more than
+   * `LAST_ANSWERS_MS`. The replies to commands that have run are still sent, for as long as the client reads them.
+   */
+  dismiss(reason: ErrorBody): void {
+    const hasWritten = (this.#isDismissedWriter = this.intake.hasWritten);
+    this.end(reason);
+    setTimeout(() => {
+      if (!hasWritten) this.socket.destroy();
+      else if (!this.#isClosed) this.endRequests(reason);
+    }, LAST_ANSWERS_MS).unref();
+  }
+
+  /** Gives up the requests that have no reply yet, and closes after the others. */
+  protected endRequests(_reason: ErrorBody): void {
+    this.flush();
+    this.intake.close();
+    this.#finish(this.#endReason);
+  }
+
   /** Sends the reason and closes. Requests submitted before may still be applied; their answers are dropped. */
   fail(error: unknown): void {
     if (this.#isClosed) return;
@@ -224,11 +247,15 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     socket.end();
     // Until the other side closes too, or has had time to.
     discardInput(socket, server.discarding);
+    // A dismissed client may send until it reads the reason. A closed socket would answer with a reset, and drop the replies in its buffer.
+    const { closeGraceMs, stallTimeoutMs } = server.limits;
+    const graceMs = this.#isDismissedWriter ? stallTimeoutMs : closeGraceMs;
     const closeSoon = (): void => {
-      this.#stopTimer = inputDeadline(server.limits.closeGraceMs, () => socket.destroy());
+      this.#stopTimer = inputDeadline(graceMs, () => socket.destroy());
     };
     // The last answers may take long on a slow link. `OutputBudget` ends the connection if they stop moving.
-    if (reason === undefined || reason.code === 'SHUTTING_DOWN') socket.once('finish', closeSoon);
+    if (reason === undefined || reason.code === 'SHUTTING_DOWN' || this.#isDismissedWriter)
+      socket.once('finish', closeSoon);
     else closeSoon();
   }
 

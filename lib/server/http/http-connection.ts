@@ -130,7 +130,10 @@ export class HttpConnection implements ListedConnection {
     const last = this.#unanswered.at(-1);
     if (last === undefined) this.#socket.end();
     else last.outgoing.shouldKeepAlive = false;
-    setTimeout(() => this.#socket.destroy(), LAST_ANSWERS_MS).unref();
+    // A reply with popped values is sent whole, as long as it moves.
+    const close = (): unknown =>
+      this.unsent.holdsOnlyCopies ? this.#socket.destroySoon() : this.#socket.destroy();
+    setTimeout(close, LAST_ANSWERS_MS).unref();
   }
 
   get #isIdle(): boolean {

@@ -1,4 +1,3 @@
-import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Datum, Operation, Operations, Result } from '../../../protocol/operations/operation.ts';
@@ -9,14 +8,14 @@ import {
   requestOf,
 } from '../../operations/operation-request.ts';
 import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-operation.ts';
-import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
+import { CALLER_LEFT, runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
 import type { Steps } from '../conversions/conversions.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
-import { awaitTurn, popRefusal, sourceOf, takenBytesOf } from '../memory/pop-memory.ts';
+import { awaitTurn, popRefusal, sourceOf, takenBytesOf, turnsOf } from '../memory/pop-memory.ts';
 import type { Claim, RawResult } from '../memory/request-memory.ts';
 import type { Form } from './content-types.ts';
 import { emptyReply, errorReply, type Reply } from './http-reply.ts';
-import type { Request } from './http-request.ts';
+import { hasTimeout, type Request } from './http-request.ts';
 import { proxyPrefix } from './proxy-prefix.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
@@ -174,8 +173,8 @@ interface Answering extends Claim {
   readonly after: Refinement['after'];
   /** See `sourceOf`. */
   readonly source: string | undefined;
-  /** See `Waiter`. */
-  waitedMs: number;
+  /** The latest turn of a pop. */
+  turn: Reservation | null;
 }
 
 /** Executes a request, and replies in the form that it asks for, or in the `usual` one. */
@@ -186,30 +185,37 @@ export function answer(
   after?: Refinement['after'],
 ): Promise<Reply> {
   const source = sourceOf(asked);
-  const answering = { request, asked, form: formOf(request, asked, usual), after, source, waitedMs: 0 };
+  if (source !== undefined && !hasTimeout(request.incoming))
+    request.call.isAnswerDelayed = () => request.node.isAwaitingTransfer === true;
+  const answering = { request, asked, form: formOf(request, asked, usual), after, source, turn: null };
+  if (source === undefined) return execute(answering);
+  const isBlocking = 'waitMs' in asked.fields;
   // Without a leader, pops would wait for each other's timeouts.
-  const turn =
-    source === undefined || request.node.leader === null
-      ? null
-      : request.memory.pops.turn(source, 'waitMs' in asked.fields, () =>
-          takenBytesOf(request.node, request.scope, asked),
-        );
-  return turn === null ? execute(answering) : popInTurn(answering, turn);
+  const needsTurn = isBlocking || (request.node.leader !== null && nextTurn(answering) !== null);
+  return needsTurn ? popInTurn(answering) : execute(answering);
 }
 
-async function popInTurn(answering: Answering, turn: Reservation): Promise<Reply> {
-  const { request } = answering;
+function nextTurn(answering: Answering): Reservation | null {
+  const { request, asked, source } = answering;
+  return (answering.turn = request.memory.pops.turn(
+    source!,
+    takenBytesOf(request.node, request.scope, asked),
+  ));
+}
+
+/** A blocking pop has no turn yet. It gets one when it has been woken. */
+async function popInTurn(answering: Answering): Promise<Reply> {
+  const { request, turn } = answering;
   const { incoming, closing } = request;
   try {
-    if (turn.isWaiting) {
+    if (turn?.isWaiting === true) {
       const mayRun = await awaitTurn(turn, incoming.socket, request.maxMemoryWaitMs, closing);
       closing.throwIfAborted();
       if (!mayRun || request.loss?.aborted === true) throw popRefusal();
-      answering.waitedMs = performance.now() - turn.sinceMs;
     }
     return await execute(answering);
   } finally {
-    turn.release();
+    answering.turn?.release();
   }
 }
 
@@ -279,12 +285,17 @@ function completed({ request, after }: Answering, result: Result, reply: Reply):
 }
 
 /** A client that has hung up takes nothing. */
-async function waitFor({ request, asked, waitedMs }: Answering): Promise<Result | null> {
+async function waitFor(answering: Answering): Promise<Result | null> {
+  const { request, asked, source } = answering;
   const waitMs = Math.min(asked.fields['waitMs'] as number, request.maxWaitMs);
   const waiting = { ...asked, fields: { ...asked.fields, waitMs } };
   const { client, ownClient, incoming, call, closing, loss } = request;
   const endings = loss === null ? [closing] : [closing, loss];
-  const waiter = { socket: incoming.socket, endings, ownClient, waitedMs };
+  const { socket } = incoming;
+  const maxMs = Math.max(waitMs, request.maxMemoryWaitMs);
+  const turnsUntil: Waiter['turnsUntil'] = (signal) =>
+    turnsOf({ socket, maxMs, nextTurn: () => nextTurn(answering) }, signal);
+  const waiter = { socket, endings, ownClient, turnsUntil: source === undefined ? undefined : turnsUntil };
   const result = await runWhileConnected(client, waiting, call, waiter).catch((error: unknown) => {
     if (error !== CALLER_LEFT) throw error;
     return null;

@@ -1,6 +1,5 @@
 // What consumers of large values see when the memory for popped values is short.
 import t from '../../support/tap.ts';
-import { RequestWriter } from '../../../lib/client/dispatch/request-writer.ts';
 import { Client } from '../../../lib/client/index.ts';
 import type { Reservation } from '../../../lib/server/memory/memory-pool.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
@@ -52,15 +51,15 @@ t.test('pops of large values wait while clients have yet to read many', async (t
 t.test('a pop that waits for memory is refused at its timeout, and at a stop', async (t) => {
   const impatient = await serveSmallNode(t, { commandTimeoutMs: 100 });
   const release = holdPopped(impatient.memory, 's');
+  await impatient.client.stack('s').push('a');
   const blocking = new RespClient(impatient.port).say('BLPOP s 0');
   await until('the blocking pop to wait', () => impatient.memory.waiting === 1);
   const refusals = Array.from({ length: 50 }, () => new RespClient(impatient.port).say('LPOP s'));
   t.ok((await Promise.all(refusals)).every((reply) => /^-BUSY .*\(not_applied\)$/.test(reply)));
-  const next = impatient.memory.pops.turn('s', false);
+  const next = impatient.memory.pops.turn('s');
   t.ok(next?.isWaiting, 'refusals do not make the values count as small');
   next?.release();
   release();
-  await impatient.client.stack('s').push('a');
   t.equal(await blocking, '*2 $1 s $1 a', 'a blocking pop has its own timeout');
 
   const { node, server, port, client, memory } = await serveSmallNode(t);
@@ -76,21 +75,21 @@ t.test('a pop that waits for memory is refused at its timeout, and at a stop', a
 
 t.test('few pops start together while values are large, and all while they are small', async (t) => {
   const { pops } = new RequestMemory({}, 512 * MIB);
-  const started = (stack: string, waits = false, storedBytes = 0): number => {
-    const turns = Array.from({ length: 1000 }, () => pops.turn(stack, waits, () => storedBytes));
+  const started = (stack: string, storedBytes = 0): number => {
+    const turns = Array.from({ length: 1000 }, () => pops.turn(stack, storedBytes));
     const count = turns.filter((turn) => turn?.isWaiting !== true).length;
     for (const turn of turns.toReversed()) turn?.release();
     return count;
   };
-  t.strictSame([started('s', false, 4 * MIB), started('s', true, 4 * MIB)], [8, 8], 'before any result');
+  t.equal(started('s', 4 * MIB), 8, 'before any result');
   for (let i = 0; i < 4; i++) pops.note('s', MIB);
-  t.strictSame([started('s'), started('other'), started('s', true)], [32, 1000, 1000]);
+  t.strictSame([started('s'), started('other')], [32, 1000]);
   pops.keep(64 * MIB);
-  t.strictSame([started('s'), started('other'), started('s', true)], [0, 1000, 0]);
+  t.strictSame([started('s'), started('other')], [0, 1000]);
   for (let i = 0; i < 32; i++) pops.note('s', 10);
-  t.equal(pops.turn('s', false), null);
+  t.equal(pops.turn('s'), null);
   pops.keep(64 * MIB);
-  t.strictSame([started('other', false, 100_000), started('other', false, 1000)], [0, 1000]);
+  t.strictSame([started('other', 100_000), started('other', 1000)], [0, 1000]);
 });
 
 t.test('the first pops of large values wait over HTTP and RESP, but not in the library', async (t) => {
@@ -176,7 +175,7 @@ for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
     await client.stack('s').move('s');
     const worker = new RespClient(port);
     await worker.say('locks acquire leader app --ttl 1h', 'LPUSH taken x');
-    t.teardown(memory.pops.turn('popped by a crowd', false, () => 64 * MIB)!.release);
+    t.teardown(memory.pops.turn('popped by a crowd', 64 * MIB)!.release);
     const { release } = memory.pops.keep(64 * MIB);
     const moves = [0, 1, 2].map((n) => `LMOVE s own/${n} LEFT LEFT`);
     worker.socket.write([...moves, 'LLEN s', 'no such command', ''].join('\r\n'));
@@ -194,7 +193,7 @@ for (const urgent of ['locks renew leader app', 'DEL taken', 'LTRIM taken 0 0'])
 t.test('pops that have skipped the line do not delay those in it', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
   await client.stack('s').push(large(0));
-  const [running, skipping] = [0, 1].map(() => memory.pops.turn('jobs', false, () => 64 * MIB)!);
+  const [running, skipping] = [0, 1].map(() => memory.pops.turn('jobs', 64 * MIB)!);
   t.teardown(skipping!.release);
   const bystander = new RespClient(port).say('LPOP s');
   await until('the bystander to wait', () => memory.waiting === 2);
@@ -209,7 +208,7 @@ t.test('pops that have skipped the line do not delay those in it', async (t) => 
 
 t.test('of a crowd of workers, only some skip the line, and the others keep their order', async (t) => {
   const { pops } = new RequestMemory({}, 256 * MIB);
-  const turn = (): Reservation => pops.turn('jobs', false, () => 4 * MIB)!;
+  const turn = (): Reservation => pops.turn('jobs', 4 * MIB)!;
   const running = [turn(), turn(), turn(), turn()];
   const bystander = turn();
   const workers = Array.from({ length: 100 }, turn);
@@ -247,35 +246,76 @@ for (const protocol of ['RESP', 'HTTP'])
     await until('the memory to be free', () => pops.pools.every(({ isEmpty }) => isEmpty));
   });
 
-t.test('the wait for memory counts towards the wait for a value', async (t) => {
-  const { port, client, memory } = await serveSmallNode(t);
-  await client.stack('s').create();
-  const release = holdPopped(memory, 's');
-  const polls = Promise.all([
-    new RespClient(port).say('BLPOP s 0.2'),
-    ask(port, '/v1/stacks/s/pop?waitMs=200', { method: 'POST' }).then(({ status }) => status),
+t.test('consumers that were waiting when large values arrived wait for memory, too', async (t) => {
+  const { node, port, client, memory } = await serveSmallNode(t);
+  await client.stack('s').push('activates moves');
+  await client.stack('s').move('taken');
+  const post = (path: string): Promise<string> =>
+    ask(port, path, { method: 'POST' }).then(({ text }) => text);
+  const values = Promise.all([
+    new RespClient(port).say('BLPOP s 0'),
+    new RespClient(port).say('BLMOVE s taken LEFT LEFT 0'),
+    post('/v1/stacks/s/pop?waitMs=60000'),
+    new RespClient(port).say('queue take q --wait 1m'),
+    post('/v1/queues/q/take?waitMs=60000'),
   ]);
-  await until('both to wait', () => memory.waiting === 2);
-  const sinceMs = performance.now();
-  await until('their time to pass', () => performance.now() - sinceMs > 200);
-  const commands = t.capture(RequestWriter.prototype, 'write', Reflect.get(RequestWriter.prototype, 'write'));
+  const small = Promise.all([
+    new RespClient(port).say('BLPOP small 0'),
+    post('/v1/stacks/small/pop?waitMs=60000'),
+  ]);
+  await until('all to wait for a value', () => node.metrics().takers === 7);
+  t.ok(isFree(memory), 'an idle consumer holds no memory');
+  // The takers of a queue are woken before the job is stored, so only earlier jobs tell its size.
+  memory.pops.note('q', MIB);
+  const { release } = memory.pops.keep(64 * MIB);
+  for (const n of [0, 1, 2]) await client.stack('s').push(large(n));
+  for (const n of [3, 4]) await client.queue('q').push(large(n));
+  await until('all to wait for memory', () => memory.waiting === 5);
+  await client.stack('small').pushMany(['x', 'x']);
+  t.match(await small, [/\$1 x$/, /"x"/], 'small values do not wait');
+  t.equal(await client.stack('s').size(), 3, 'the values are still in the cluster');
   release();
-  t.strictSame(await polls, ['*-1', 204]);
-  t.strictSame(
-    commands.args().map(([options]) => options?.waitMs),
-    [1, 1],
-  );
+  const numbers = (await values).map((value) => /(\d)\.{299999}/.exec(value)?.[1]);
+  t.equal(numbers.toSorted().join(''), '01234');
+  await until('the memory to be free', () => isFree(memory));
+});
+
+t.test('a woken pop that gets no memory takes nothing', async (t) => {
+  const { server, port, client, memory } = await serveSmallNode(t, { commandTimeoutMs: 2000 });
+  await client.stack('s').push(large(0));
+  t.teardown(holdPopped(memory, 'empty'));
+  const poll = (name: string): Promise<unknown[]> =>
+    Promise.all([
+      new RespClient(port).say(`BLPOP ${name} 0.05`),
+      ask(port, `/v1/stacks/${name}/pop?waitMs=50`, {
+        method: 'POST',
+        headers: { 'x-timeout-ms': '2000' },
+      }).then(({ status }) => status),
+    ]);
+  t.strictSame(await poll('empty'), ['*-1', 204], 'without a value, it needs no memory');
+  await client.stack('s').push(large(1));
+  t.match(await poll('s'), [/^-BUSY .*\(not_applied\)$/, 429]);
+  const [left, stopped] = [new RespClient(port), new RespClient(port)];
+  left.socket.write('BLPOP s 0\r\n');
+  await until('it to wait', () => memory.waiting === 1);
+  left.socket.destroy();
+  await until('its wait to end', () => memory.waiting === 0);
+  const reply = stopped.say('BLPOP s 0');
+  await until('the next one to wait', () => memory.waiting === 1);
+  t.equal(await client.stack('s').size(), 2);
+  await server.close();
+  t.equal(await reply, '', 'as at any stop, its client sends it again');
 });
 
 t.test('blocking pops that find the stack emptied by others keep no memory', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  await client.stack('s').push('x'.repeat(3_000_000));
+  await client.stack('s').push(large(0));
   const { release } = memory.pops.keep(64 * MIB);
-  const consumers = Array.from({ length: 30 }, () => new RespClient(port));
-  const replies = Promise.all(consumers.map((consumer) => consumer.say('BLPOP s 0')));
-  await until('all to wait', () => memory.waiting === 30);
+  const reply = new RespClient(port).say('BLPOP s 0');
+  await until('it to wait', () => memory.waiting === 1);
+  await client.stack('s').pop();
   release();
   await until('the memory to be free', () => isFree(memory));
-  await client.stack('s').pushMany(Array.from({ length: 29 }, () => 'y'));
-  t.equal((await replies).filter((reply) => reply === '*2 $1 s $1 y').length, 29);
+  await client.stack('s').push('y');
+  t.equal(await reply, '*2 $1 s $1 y');
 });

@@ -4,6 +4,7 @@ import { Client } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
 import { closeServer } from '../support/close-server.ts';
+import { ask } from '../support/http.ts';
 import { HoldingNode } from '../support/holding-node.ts';
 import { RespClient } from './support/resp-client.ts';
 
@@ -34,6 +35,7 @@ async function delayTakes(t: Test) {
   });
   await using local = Client.local(holding.real);
   for (const name of TAKES.keys()) await local.stack(String(name)).pushMany(['a', 'b', 'c']);
+  await local.stack('http').pushMany(['a', 'b', 'c']);
   await local.queue('jobs').push('job');
   // This activates moves.
   await local.stack('0').trim(3);
@@ -45,25 +47,32 @@ async function delayTakes(t: Test) {
     return redis.say(...commands);
   };
   await until('a session', async () => (await say('LPUSH session 1')).startsWith(':'));
+  const pop = (headers = {}): Promise<string> =>
+    ask(server.port, '/v1/stacks/http/pop', { method: 'POST', headers }).then(({ text }) => text);
+  await pop();
   holding.hold();
+  const overHttp = pop();
   const replies = Promise.all(TAKES.map(([commands]) => say(...commands)));
-  await holding.untilHeld(TAKES.flatMap(([commands]) => commands).length);
+  await holding.untilHeld(TAKES.flatMap(([commands]) => commands).length + 1);
+  t.match(await pop({ 'x-timeout-ms': '100' }), 'TIMEOUT', "a request's own timeout is a hard limit");
   // Together, these outlast the timeout of each command that is held.
   for (let i = 0; i < 2; i++)
     t.match(await say('LPUSH other 1'), /^-TIMEOUT /, 'a push has no value to lose, and times out');
   t.ok(transfer.asked > 0);
-  return { holding, transfer, replies };
+  return { holding, transfer, replies, overHttp };
 }
 
 t.test('no command that takes a value times out while a transfer from the leader advances', async (t) => {
-  const { holding, replies } = await delayTakes(t);
+  const { holding, replies, overHttp } = await delayTakes(t);
   holding.release();
+  t.match(await overHttp, '"value":"b"');
   for (const [i, reply] of (await replies).entries()) t.match(reply, TAKES[i]![1]);
 });
 
 t.test('each of them times out when the leader falls silent', async (t) => {
-  const { holding, transfer, replies } = await delayTakes(t);
+  const { holding, transfer, replies, overHttp } = await delayTakes(t);
   transfer.advances = false;
+  t.match(await overHttp, 'TIMEOUT');
   for (const reply of await replies) t.match(reply, /^(-TIMEOUT [^(]*\(unknown\) ?)+$/);
   holding.release();
 });
