@@ -1,4 +1,12 @@
 // A migration: version 2 adds an index, and its timer fills that index in steps after the activation.
+//
+// 1. From the activation on (`meta.version >= 2`), commands maintain the index for everything that they change.
+// 2. `dueMs` returns 0 until the migration is done. Each `tick` indexes a limited number of entries, and stores the last
+//    key in a collection, so the migration continues after a restart.
+// 3. Until the index is complete, queries scan as before, or throw a `CommandError`. They must not read that index.
+//
+// A migration that takes more than 5 s causes the warning `TIMER_OVERDUE` until it ends. Keep its code until it has
+// finished in every cluster.
 import assert from 'node:assert/strict';
 import { collection, CommandError, defineMachine } from 'cordwood';
 import { faultErrors, simulateUpgrade } from 'cordwood/testing';

@@ -1,4 +1,8 @@
-// A pool of resources on a stack. Call `reclaim` only while its holder uses no resource.
+// A pool of resources on a stack. The resource that was returned last is borrowed first, so caches stay warm.
+//
+// A crash, or a call with an unknown outcome, can leave a resource on a holder's stack. Call `reclaim` when the holder
+// starts, and after an error, but only while that holder uses no resource. To free a resource automatically after a
+// timeout, use a lock instead.
 import { randomUUID } from 'node:crypto';
 import { startTestNode } from 'cordwood/testing';
 

@@ -1,11 +1,15 @@
-// Undo and redo with two stacks. docs/stacks.md says what keeps overlapping calls in order.
+// Undo and redo with two stacks. Each edit pushes the new state of a document, so the top is the current state.
+// Each action is atomic, so neither a crash nor another client can lose a state between the two stacks.
+//
+// Open each document once in a process, and do not modify a state after you pass it to `edit`. Overlapping calls from
+// different processes take effect in either order.
 import { startTestNode } from 'cordwood/testing';
 
 async function openHistory(client, name, maxSize) {
   const history = client.stack(`${name}/history`);
   const undone = client.stack(`${name}/undone`);
   await Promise.all([history.create(), undone.create()]);
-  // Each action starts when the previous one has ended.
+  // Each action starts when the previous one has ended. Otherwise `undo` could overtake the transaction of `edit`.
   let last = Promise.resolve();
   const inTurn = (action) => (last = last.then(action, action));
   return {

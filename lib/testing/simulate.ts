@@ -35,9 +35,15 @@ export interface SimulateOptions<I = unknown, O = unknown, Machine extends State
   /**
    * Returns true for an exception that the machine may throw. `callback` is its origin, such as `commands.cancel` or `tick`. By default,
    * every exception fails the run, except a `CommandError` that refuses a request. An exception that stops a node cannot be allowed.
+   *
+   * The failure shows the command, its input and the stack trace.
    */
   readonly expectedExceptions?: ((error: unknown, callback: string) => boolean) | undefined;
-  /** Called with each replica after each command it has applied. Throw if something is wrong. */
+  /**
+   * Called with each replica after each command it has applied. Throw if something is wrong.
+   *
+   * The replica's `ask` has the types of your queries.
+   */
   readonly invariant?: ((replica: Replica<Machine>) => void) | undefined;
   /** Checks the final state. Runs on an additional client after all faults have ended. Any error fails the run. */
   readonly last?: ((actor: Actor<I, O>) => Promise<unknown>) | undefined;

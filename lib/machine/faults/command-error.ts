@@ -13,6 +13,14 @@ export interface CommandErrorOptions extends ErrorOptions {
  * message and reason. It must be thrown on every replica or on none. In a machine without collections, throw it **before** the
  * state changes.
  *
+ * The `code` stays `BAD_COMMAND`, whatever the reason. A retry with the same idempotency key gets the same reason. HTTP
+ * and `cordwood nc --json` return it as `error.reason`. The command line, `nc` and RESP put it before the message:
+ * `BAD_COMMAND [duplicate] Order 17 exists.`
+ *
+ * In a cluster that was upgraded from 0.13.0, commands have reasons only after its activation (`cordwood activate` or
+ * `client.admin.activateFeatures()`), because all replicas must store the same answers. Clients of 0.13.0 then find the
+ * reason at the end of the message.
+ *
  * @example
  * throw new CommandError('This order would trade with your own.', { reason: 'self-trade' });
  */

@@ -4,7 +4,11 @@ import { shown } from '../../../util/check-options.ts';
 
 /** Limits the size of a stack for one push. The stack does not remember the limit. */
 export interface StackBound {
-  /** If the stack would have more values than this, the push fails with `LIMIT`, and adds nothing. */
+  /**
+   * If the stack would have more values than this, the push fails with `LIMIT`, and adds nothing.
+   *
+   * A value that returns from a worker can take the stack over this size.
+   */
   readonly maxSize?: number | undefined;
   /** Deletes the oldest values instead of failing. It requires `maxSize`, and the permission to `trim`. */
   readonly dropOldest?: boolean | undefined;

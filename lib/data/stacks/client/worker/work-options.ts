@@ -32,6 +32,10 @@ export interface StackWorkOptions<Value = unknown> {
   /**
    * Lease duration: how long the values of a dead worker stay taken. A live worker renews its lease, so a handler may run for
    * longer. At least 100 ms. Default 30 s.
+   *
+   * The lease is best longer than an election. If a handler blocks the event loop for longer than the lease, other
+   * workers move its value back every time, and its worker warns with `CORDWOOD_WORKER_LEASE_LOST`. Raise `leaseMs`
+   * then, and also if a slow link needs longer than that for `concurrency` values.
    */
   readonly leaseMs?: number | undefined;
   /** Stops taking values. Values that were already taken are finished. A handler that returns early because of it has succeeded. */
@@ -39,6 +43,9 @@ export interface StackWorkOptions<Value = unknown> {
   /**
    * Stops the worker once the stack is empty and no worker has a value in progress, both at one moment. The values of dead workers
    * count until they have been recovered and handled. Failed values do not count.
+   *
+   * Use this option to end a search. `size() === 0` would end it early, because the stack is empty while a handler is
+   * about to push.
    */
   readonly untilEmpty?: boolean | undefined;
   /**
@@ -51,6 +58,8 @@ export interface StackWorkOptions<Value = unknown> {
    * Called with the error of a handler, after the move of its value to `NAME/failed`, or after `tx.ack` has deleted it.
    * `value` is undefined if it could not be
    * decoded. If the callback throws or rejects, `work` rejects with that error. Default: a warning of the process.
+   *
+   * To close the client here, write `void client.close()`, because awaiting the close takes the whole `closeGraceMs`.
    */
   readonly onError?: ((error: unknown, value: Value | undefined) => unknown) | undefined;
 }
