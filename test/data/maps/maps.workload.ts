@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict';
+import { call } from '../../../lib/client/part-calls.ts';
+import type { MapPage } from '../../../lib/data/maps/client/map-codec.ts';
+import { Maps } from '../../../lib/data/maps/operations.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import { unless } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
@@ -101,8 +104,10 @@ const codes: Workload = {
       });
     },
     async verify(program) {
-      const map = (await program.connect()).map('codes');
-      while ((await map.count()) > 0) await program.pause();
+      // Unlike `list` and `count`, this shows an expired entry until the timers have deleted it.
+      const { partCalls } = await program.connect();
+      const stored = (): Promise<MapPage> => call(partCalls, Maps.listUpTo, { name: 'codes' }, undefined);
+      while ((await stored()).entries.length > 0) await program.pause();
     },
   }),
 };
