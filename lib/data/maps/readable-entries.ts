@@ -5,7 +5,7 @@ import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import { type CopySource, itemsIn } from '../../operations/data-copy.ts';
 import { Maps } from './operations.ts';
-import { HEAD_BYTES } from './state/map-entries.ts';
+import { HEAD_BYTES, withoutMark } from './state/map-entries.ts';
 import { MapPart } from './state/map-part.ts';
 
 const STEP_BYTES = 256 << 10;
@@ -58,6 +58,11 @@ function* entriesIn(bytes: Buffer, nameBytes: number): Generator<Result> {
     const key = bytes.toString('utf8', at + 8 + nameBytes, head);
     at = head + HEAD_BYTES + readU32(bytes, at + 4);
     const value = bytes.subarray(head + HEAD_BYTES, at);
-    yield { key, revision: readU64(bytes, head), endMs: readU64(bytes, head + 8) || null, value };
+    yield {
+      key,
+      revision: readU64(bytes, head),
+      endMs: withoutMark(readU64(bytes, head + 8)) || null,
+      value,
+    };
   }
 }

@@ -6,12 +6,14 @@ import { Status } from '../../../protocol/constants.ts';
 import type { Client } from '../../../lib/index.ts';
 import { KeyedCursor } from '../../../lib/bytes/keyed/keyed-cursor.ts';
 import { MapLevel, MapOp } from '../../../lib/data/maps/operations.ts';
+import { readableEntries } from '../../../lib/data/maps/readable-entries.ts';
 import { ENDED_AT_ONCE, MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../lib/machine/features.ts';
 import { Level } from '../../../lib/machine/level.ts';
+import type { CopySource } from '../../../lib/operations/data-copy.ts';
 import { chunked, collect } from '../../machine/support/run-machine.ts';
 import { PartRun } from '../../machine/support/part-run.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
@@ -163,6 +165,18 @@ t.test('the mark of a kept entry survives a snapshot, and ends with a plain put'
   t.equal(maps.ask(MapOp.get, 'm', 'replaced')[0], Status.notFound);
   maps.pass(5000);
   t.equal(maps.ask(MapOp.get, 'm', 'kept')[0], Status.notFound);
+});
+
+t.test('a kept entry has its own time of expiry in a backup with gaps', async (t) => {
+  const maps = start(MapLevel.kept);
+  maps.run(MapOp.put, 'm', 'kept', 1, null, 1000, null, null, true);
+  maps.run(MapOp.put, 'm', 'plain', 1, null, 2000);
+  const source = { parts: [maps.part], hasGaps: true } as unknown as CopySource;
+  const entries = readableEntries(source, 'm', '', (what) => t.fail(what));
+  t.strictSame(
+    Array.from(entries, ({ endMs }) => endMs),
+    [maps.timeMs + 1000, maps.timeMs + 2000],
+  );
 });
 
 t.test('a kept entry has its grace while other timers precede its own', async (t) => {

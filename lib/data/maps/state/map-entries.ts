@@ -200,7 +200,11 @@ export function isRangeUnchanged(maps: MapEntries, prefix: EntryKey, reader: Com
 
 /** Returns the time of an entry's timer; 0: it has none. See `Expiry`. */
 export function endOf({ page, headAt }: KeyedEntry): number {
-  const stored = getU64(page, headAt + 8);
+  return withoutMark(getU64(page, headAt + 8));
+}
+
+/** Returns the time in the second word of an entry's head. */
+export function withoutMark(stored: number): number {
   return stored >= KEPT ? stored - KEPT : stored;
 }
 
