@@ -26,6 +26,8 @@ export interface ChangeMeta extends ApplyMeta {
   readonly revision: number;
   /** @internal In a transaction: the parts whose timers wait. What they would have removed by now is still there. */
   readonly heldTimers?: readonly string[];
+  /** @internal In a transaction: whether it has a ticket, with which it may hold timers. */
+  readonly hasTicket?: boolean;
 }
 
 /** Metadata about a query. */

@@ -154,6 +154,25 @@ t.test('to a command, an expired entry is absent', async (t) => {
   t.strictSame([holds(0, []), holds(1, []), holds(0, ['map']), holds(1, ['map'])], [true, false, true, true]);
 });
 
+t.test('an expired entry does not hide a deletion from the condition on a listed range', async (t) => {
+  const maps = start(MapLevel.kept);
+  for (const key of ['a', 'b']) maps.run(MapOp.put, 'm', key, 1);
+  maps.run(MapOp.put, 'm', 'expired', 1, null, 1000);
+  maps.timeMs += 1000;
+  const [revision, , listed] = maps.ask(MapOp.list, 'm')[1] as [number, boolean, unknown[]];
+  const holds = (count: number, hasTicket = false): boolean => {
+    const bytes = encode([MapOp.expectRange, 'm', null, null, null, count, revision]);
+    const dryRun = maps.part.dryRun({ index: 1, revision: maps.revision, timeMs: maps.timeMs, hasTicket });
+    return dryRun.condition(bytes, 0, bytes.length, new ByteWriter()) === Status.ok;
+  };
+  t.ok(holds(listed.length));
+  t.ok(holds(3, true), 'a commit with a ticket counts the stored keys');
+  maps.run(MapOp.delete, 'm', 'b');
+  t.notOk(holds(listed.length));
+  maps.part.level.inForce = MapLevel.kept - 1;
+  t.ok(holds(2), 'and so does an older log');
+});
+
 t.test('the mark of a kept entry survives a snapshot, and ends with a plain put', async (t) => {
   const source = start(MapLevel.kept);
   for (const key of ['kept', 'replaced']) source.run(MapOp.put, 'm', key, 1, null, 1000, null, null, true);

@@ -182,9 +182,14 @@ export function keysToClear(
 
 /**
  * Whether the range that `reader` has read still has `count` keys, and none that is newer than `revision`. A new or
- * changed key would be newer, so an equal count also shows that none was deleted.
+ * changed key would be newer, so an equal count also shows that none was deleted. Keys that `isAbsent` are not counted.
  */
-export function isRangeUnchanged(maps: MapEntries, prefix: EntryKey, reader: CommandReader): boolean {
+export function isRangeUnchanged(
+  maps: MapEntries,
+  prefix: EntryKey,
+  reader: CommandReader,
+  isAbsent: (entry: KeyedEntry) => boolean | 'tooMany',
+): boolean {
   const cursor = maps.entries.cursor(rangeOf(prefix, reader.slot('after')));
   const last = reader.slot('last');
   const revision = reader.slot('revision').number;
@@ -193,7 +198,9 @@ export function isRangeUnchanged(maps: MapEntries, prefix: EntryKey, reader: Com
   let missing = reader.slot('count').number;
   while (cursor.next()) {
     if (last.isGiven && last.text.compare(key.buffer, keyStart, key.position) < 0) break;
-    if (--missing < 0 || getU64(entry.page, entry.headAt) > revision) return false;
+    const absent = isAbsent(entry);
+    if (absent === true) continue;
+    if (absent === 'tooMany' || --missing < 0 || getU64(entry.page, entry.headAt) > revision) return false;
   }
   return missing === 0;
 }
