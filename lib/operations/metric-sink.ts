@@ -9,7 +9,6 @@ export type AbsentValue = (name: string, labels: Labels) => number | undefined;
 
 /** What a receiver remembers of earlier reports. By default, a labelled gauge that a report lacks has ended, and is set to 0. */
 export interface GaugeMemory {
-  has(name: string, labels: Labels): boolean;
   /** Declares that this report may omit series with `label` that have not ended. */
   lookUpAbsent(label: string, valueOf: AbsentValue): void;
 }

@@ -19,11 +19,6 @@ export class SentGauges implements GaugeMemory {
   readonly #absent = new Map<string, Series>();
   readonly #lookups = new Map<string, AbsentValue>();
 
-  has(name: string, labels: Labels): boolean {
-    const key = keyOf(name, labels);
-    return this.#previous.has(key) || this.#absent.has(key);
-  }
-
   lookUpAbsent(label: string, valueOf: AbsentValue): void {
     this.#lookups.set(label, valueOf);
   }

@@ -1,5 +1,6 @@
 // @shares-process
 import { createSocket, Socket } from 'node:dgram';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
@@ -91,6 +92,8 @@ async function startReporting(
 }
 
 const waitingOn = (stack: string): string => `cordwood.stack_values.default.${stack}.waiting`;
+const backlogsIn = ({ gauges }: Daemon): [string, number][] =>
+  [...gauges].filter(([name]) => /stack_values.*waiting/.test(name));
 const waitingIn = (queue: string): string => `cordwood.queue_jobs.default.queues.${queue}.waiting`;
 
 t.test('the backlog of a dropped stack or queue ends at 0', async (t) => {
@@ -105,9 +108,29 @@ t.test('the backlog of a dropped stack or queue ends at 0', async (t) => {
   await client.queue('reports').drop();
   await reported();
   t.strictSame(backlogs(), [0, 0]);
-  await client.stack('mail').push(1);
+});
+
+t.test('a stack with a single value is sent, and so is a single failed value', async (t) => {
+  const { daemon, client, reported } = await startReporting(t);
+  const names = ['mail', 'jobs/eu/high', 'events/eu/2027-01-05', 'site.web.facade', `inbox/${randomUUID()}`];
+  await Promise.all([...names, 'logs/failed'].map((name) => client.stack(name).push(1)));
   await reported();
-  t.strictSame(backlogs(), [1, 0], 'a stack that the daemon knows is sent with a single value, too');
+  t.equal(daemon.gauges.get(waitingOn('mail')), 1);
+  t.equal(daemon.gauges.get('cordwood.stack_values.default.logs.failed'), 1);
+  t.equal(backlogsIn(daemon).filter(([, size]) => size === 1).length, names.length);
+  t.equal(daemon.gauges.get('cordwood.stacks_omitted.default'), 0);
+});
+
+t.test("a stack that is named like a consumer's stays true once it has had two values", async (t) => {
+  const { daemon, client, reported } = await startReporting(t);
+  const cart = client.stack(`carts/eu/${randomUUID()}`);
+  const sizes = (): Promise<number[]> => reported().then(() => backlogsIn(daemon).map(([, size]) => size));
+  await cart.pushMany([1, 2]);
+  t.strictSame(await sizes(), [2]);
+  await cart.pop();
+  t.strictSame(await sizes(), [1]);
+  await cart.pop();
+  t.strictSame(await sizes(), [0]);
 });
 
 t.test('a stack that larger ones have displaced keeps its true size', async (t) => {
@@ -130,16 +153,15 @@ t.test('a stack that larger ones have displaced keeps its true size', async (t) 
 t.test("the stacks of a consumer's values do not pile up in the daemon", async (t) => {
   const { daemon, client, reported } = await startReporting(t);
   await client.stack('work').pushMany([1, 2, 3]);
-  for (const id of ['7f3a9c', '0b44e1']) {
-    await client.stack('work').move(`work.ann.${id}`);
+  for (const own of ['work.ann.7f3a9c', `work/ann/${randomUUID()}`]) {
+    await client.stack('work').move(own);
     await reported();
-    await client.stack(`work.ann.${id}`).drop();
+    await client.stack(own).pop();
+    await reported();
+    await client.stack(own).drop();
   }
   await reported();
-  t.strictSame(
-    [...daemon.gauges].filter(([name]) => /stack_values.*waiting/.test(name)),
-    [[waitingOn('work'), 1]],
-  );
+  t.strictSame(backlogsIn(daemon), [[waitingOn('work'), 1]]);
 });
 
 t.test('metrics are sent once the network is up, if it was down at the start', async (t) => {

@@ -4,7 +4,8 @@ import { hasFailures, isWorked, type StackFigures } from './choose-stacks.ts';
 import type { Figure, StackMonitor } from './stack-monitor.ts';
 
 const STATES = ['waiting', 'taken', 'failed'] as const;
-const VALUES = 'cordwood_stack_values';
+/** Hexadecimal, such as a UUID. It needs a digit and a letter, so that no word, number or date is taken for one. */
+const RANDOM_ID = /^(?=.*\d)(?=.*[a-f])[\da-f-]{6,}$/i;
 
 export function describeStacks(to: MetricSink, monitor: StackMonitor | undefined): void {
   if (monitor === undefined) return;
@@ -22,11 +23,7 @@ export function describeStacks(to: MetricSink, monitor: StackMonitor | undefined
   const omissions: [Labels, number][] = [];
   for (const { namespace = DEFAULT_NAMESPACE, described, omitted } of surveys) {
     // A receiver that never forgets a name would collect one for each value that a consumer has processed.
-    const sent = described.filter(
-      (one) =>
-        !hasOnlyOneValue(one) ||
-        (to.memory?.has(VALUES, { namespace, stack: one.name, state: 'waiting' }) ?? true),
-    );
+    const sent = to.memory === undefined ? described : described.filter((one) => !isForOneValue(one));
     for (const figures of sent) {
       const stack = figures.name;
       for (const state of STATES) values.push([{ namespace, stack, state }, figures[state]]);
@@ -35,12 +32,15 @@ export function describeStacks(to: MetricSink, monitor: StackMonitor | undefined
     omissions.push([{ namespace }, omitted + described.length - sent.length]);
   }
   if (values.length > 0) {
-    to.gauge(VALUES, 'Values of the stack in each state.', values);
+    to.gauge('cordwood_stack_values', 'Values of the stack in each state.', values);
     to.gauge('cordwood_stack_workers', 'Workers of the stack that hold their lock.', workers);
   }
   to.gauge('cordwood_stacks_omitted', 'Number of stacks omitted from the per-stack metrics.', omissions);
 }
 
-function hasOnlyOneValue(stack: StackFigures): boolean {
-  return stack.waiting === 1 && !isWorked(stack) && !hasFailures(stack);
+/** Whether it looks like `NAME/CONSUMER/ID`, on which the manual's Redis and HTTP consumers keep a value in progress. */
+function isForOneValue(stack: StackFigures): boolean {
+  if (stack.waiting > 1 || isWorked(stack) || hasFailures(stack)) return false;
+  const parts = stack.name.split(/[/.:]/);
+  return parts.length >= 3 && RANDOM_ID.test(parts.at(-1)!);
 }
