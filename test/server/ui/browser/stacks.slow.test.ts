@@ -55,6 +55,15 @@ async function press(place: Locator, name: string): Promise<string> {
   });
 }
 
+/** Presses a button that asks first, and answers with the button `answer`. */
+async function pressAndAnswer(target: Locator, answer: string): Promise<void> {
+  await target.press('Enter');
+  const dialog = target.page().getByRole('dialog');
+  await button(dialog, answer).press('Enter');
+  if (/^(Dismiss|Give up)/.test(answer)) await button(dialog, 'Close').press('Enter');
+  await dialog.waitFor({ state: 'hidden' });
+}
+
 t.test('the Raft page pushes text, and keeps every popped value', { skip }, async (t) => {
   const page = await open('admin', '#raft');
   const raft = page.locator('#raft');
@@ -78,14 +87,21 @@ t.test('the Raft page pushes text, and keeps every popped value', { skip }, asyn
   t.equal(await page.locator('main img').count(), 0);
   t.equal(await page.evaluate(sticksOut), 0);
 
-  await button(raft, 'Dismiss').first().click();
+  await pressAndAnswer(button(raft, 'Dismiss').first(), 'Do nothing');
+  await pressAndAnswer(button(page.locator('#who'), 'Log out'), 'Do nothing');
+  t.strictSame(await popped(raft), values, 'nothing is dropped without a confirmation');
+  t.equal(await page.evaluate(`dispatchEvent(new Event('beforeunload', { cancelable: true }))`), false);
+  await pressAndAnswer(button(raft, 'Dismiss').first(), 'Dismiss the value');
   await page.getByRole('link', { name: 'Overview' }).click();
   t.strictSame(await popped(page.locator('#names')), values.slice(1), 'the overview has them too');
   t.equal(await page.evaluate(sticksOut), 0);
-  await page.getByRole('button', { name: 'Log out' }).click();
+  await pressAndAnswer(button(page.locator('#who'), 'Log out'), 'Log out anyway');
   await logIn(page, 'admin');
   await page.getByText(/^As of /).waitFor();
   t.strictSame(await popped(page.locator('body')), []);
+  t.equal(await page.evaluate(`dispatchEvent(new Event('beforeunload', { cancelable: true }))`), true);
+  await button(page.locator('#who'), 'Log out').press('Enter');
+  await page.getByLabel('Token').waitFor();
   await page.close();
   t.strictSame(browser!.faults, []);
 });
@@ -116,6 +132,13 @@ t.test(
     await page.getByRole('list', { name: 'Stacks' }).getByText('1 value').waitFor();
     t.equal(held.length, 1, 'a double click sends one pop');
     t.strictSame(await popped(await openStack(page, 'pile')), ['"birch"']);
+    for (const [answer, left] of [
+      ['Do nothing', ['"birch"']],
+      ['Dismiss the value', []],
+    ] as const) {
+      await pressAndAnswer(button(dialog, 'Dismiss'), answer);
+      t.strictSame(await popped(await openStack(page, 'pile')), left);
+    }
     await page.close();
     t.strictSame(browser!.faults, []);
   },
@@ -155,7 +178,9 @@ t.test('after a lost response, every retry has the same key', { skip }, async (t
 
   await page.route('**/pop', (route) => route.abort());
   await press(raft, 'Pop');
-  await button(raft, 'Give up').click();
+  await pressAndAnswer(button(raft, 'Give up'), 'Do nothing');
+  t.ok(await button(raft, 'Retry').isVisible(), 'the key is kept');
+  await pressAndAnswer(button(raft, 'Give up'), 'Give up the pop');
   await page.unrouteAll();
   await press(raft, 'Pop');
   t.strictSame(await popped(raft), ['"elm"', '"ash"']);

@@ -1,3 +1,4 @@
+import { confirmedButton } from '../confirmation.js';
 import { h } from '../element.js';
 import { counted, time } from '../format.js';
 import { valueOf, valueView } from '../names/names.js';
@@ -34,6 +35,11 @@ export function setStackUser(current) {
   callsByUser.set(session.name, calls);
 }
 
+/** Whether the page may hold the only copy of a value that the user has popped, or the only key that can fetch it. */
+export function hasKeptCalls() {
+  return calls.all.some(mustKeep);
+}
+
 /** Removes the values of a user who logs out. */
 export function forgetStackUser() {
   callsByUser.delete(session.name);
@@ -44,9 +50,9 @@ export function clearStackForm() {
   calls.prune();
 }
 
-// The idempotency key would be lost with the page.
+// Popped values and idempotency keys would be lost with the page.
 addEventListener('beforeunload', (event) => {
-  if ([...callsByUser.values()].some(({ isBlocked }) => isBlocked)) event.preventDefault();
+  if ([...callsByUser.values()].some(({ all }) => all.some(mustKeep))) event.preventDefault();
 });
 
 /**
@@ -145,18 +151,17 @@ function callsView(shown, stack) {
  */
 function resultView(call, retry) {
   const { operation, state, answer } = call;
-  const dismiss = () => calls.dismiss(call);
+  const dismiss = async () => calls.dismiss(call);
   if (state === 'sent') return h('p', null, 'Waiting for the cluster …');
   if (state === 'failed') return errorView(call);
   if (state === 'unknown')
     return errorView(call, [
-      buttons(button('Retry', retry), button('Give up', dismiss)),
+      buttons(button('Retry', retry), confirmedButton('Give up', givingUp(call), dismiss)),
       h(
         'p',
         { class: 'small' },
         'Push and Pop are disabled until you retry or give up. ',
         `Retry sends the same idempotency key, so until ${time(call.startedMs + KEY_RETENTION_MS)} it cannot ${operation} twice.`,
-        operation === 'pop' && ' If you give up, a value may be lost.',
       ),
     ]);
   if (answer === undefined) return h('p', null, 'The stack is empty.');
@@ -169,9 +174,32 @@ function resultView(call, retry) {
       'p',
       { class: 'small' },
       'Kept until you reload or log out. ',
-      button('Dismiss', dismiss, { class: 'plain' }),
+      confirmedButton('Dismiss', dismissal(call), dismiss, { class: 'plain' }),
     ),
   ];
+}
+
+/** @param {Call} call */
+function givingUp({ operation, name }) {
+  return {
+    title: `Give up: ${TITLES[operation]}${name}`,
+    warning:
+      operation === 'pop'
+        ? 'The pop may have removed a value. Only Retry can fetch it, so it would be lost.'
+        : 'The push may have been applied. If you push the value again, the stack may have it twice.',
+    action: `Give up the ${operation}`,
+    done: `The ${operation} was given up. Its outcome remains unknown.`,
+  };
+}
+
+/** @param {Call} call */
+function dismissal({ name }) {
+  return {
+    title: `Dismiss the value from ${name}`,
+    warning: 'The value is no longer on its stack, so this page may have the only copy.',
+    action: 'Dismiss the value',
+    done: 'The value was dismissed.',
+  };
 }
 
 /**
