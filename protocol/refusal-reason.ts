@@ -5,10 +5,7 @@
 
 const SEPARATOR = '\x1f';
 
-/**
- * Returns the text of a refusal. A message may quote a caller's input, which must not pass for a reason. Without a
- * reason, the text has as many bytes as the message, as the rules for stored answers require.
- */
+/** Returns the text of a refusal. A message may quote a caller's input, which must not pass for a reason. */
 export function joinReason(message: string, reason?: string): string {
   const plain = message.replaceAll(SEPARATOR, ' ');
   return reason === undefined || reason === '' ? plain : plain + SEPARATOR + reason;

@@ -1,6 +1,8 @@
 import { thrownText } from '../state-machine.ts';
 
 const brand = Symbol.for('cordwood.commandError');
+/** Holds the reason that callers get. A subclass may keep something private in a `reason` of its own. */
+const publicReason = Symbol.for('cordwood.commandError.reason');
 
 /** Options of `CommandError`. */
 export interface CommandErrorOptions extends ErrorOptions {
@@ -33,7 +35,10 @@ export class CommandError extends Error {
     super(message, options);
     // Converted and not refused: in a machine without collections, a `TypeError` would stop every node.
     const reason = options?.reason ?? '';
-    if (reason !== '') this.reason = thrownText(reason);
+    if (reason !== '') {
+      this.reason = thrownText(reason);
+      Object.defineProperty(this, publicReason, { value: this.reason });
+    }
     Object.defineProperty(this, brand, { value: true });
   }
 
@@ -41,4 +46,9 @@ export class CommandError extends Error {
   static is(error: unknown): error is CommandError {
     return typeof error === 'object' && error !== null && brand in error;
   }
+}
+
+/** Returns the reason that was passed to the constructor of a `CommandError`, from any copy of this package. */
+export function reasonOf(error: object): string | undefined {
+  return (error as { readonly [publicReason]?: string })[publicReason];
 }

@@ -8,10 +8,15 @@ import { attach } from '../../../lib/machine/questions.ts';
 import type { MachineContext, StateMachine } from '../../../lib/machine/state-machine.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
-type Refusal = [message: string, reason?: string];
+type Refusal = [message: string, reason?: string, isPrivate?: boolean];
 
-function refuse(_state: unknown, [message, reason]: Refusal): never {
-  throw new CommandError(message, { reason });
+/** Has a field of that name, and has never asked to send it. */
+class Rejection extends CommandError {
+  override readonly reason = 'private';
+}
+
+function refuse(_state: unknown, [message, reason, isPrivate]: Refusal): never {
+  throw isPrivate === true ? new Rejection(message) : new CommandError(message, { reason });
 }
 
 const FORMS: Record<string, () => StateMachine> = {
@@ -61,14 +66,17 @@ for (const [form, machine] of Object.entries(FORMS)) {
   });
 
   t.test(`below its level, a stored refusal has the bytes of 0.13.0: ${form}`, async (t) => {
-    const answer = (method: 'apply' | 'query', engineLevel: number): unknown => {
+    const answer = (method: 'apply' | 'query', engineLevel: number, sent: unknown = SELF_TRADE): unknown => {
       const made = machine();
       attach(made, { engineLevel, features: [], effects: null } as unknown as MachineContext, '');
-      const [call, out] = [encodeValue(SELF_TRADE), new ByteWriter()];
+      const [call, out] = [encodeValue(sent), new ByteWriter()];
       made[method](call, 0, call.length, out, { index: 1, timeMs: 1 });
       return decodeValue(out.take());
     };
     t.equal(answer('apply', REASON_LEVEL - 1), 'No.');
+    t.equal(answer('apply', REASON_LEVEL - 1, ['refuse', ['a\x1fb']]), 'a\x1fb');
+    for (const method of ['apply', 'query'] as const)
+      t.equal(answer(method, REASON_LEVEL, ['refuse', ['No.', '', true]]), 'No.', 'the field of a subclass');
     t.equal(answer('apply', REASON_LEVEL), 'No.\x1fself-trade', 'still a str, for clients of 0.13.0');
     t.equal(answer('query', REASON_LEVEL - 1), 'No.\x1fself-trade');
   });
