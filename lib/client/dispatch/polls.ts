@@ -58,7 +58,8 @@ export class Polls {
     const mayPoll = connection.welcome!.polls === true && this.#expectsNothing(call);
     if (!call.wantsSession) return mayPoll && connection.requests.commands === 0 ? Way.poll : Way.command;
     const session = this.#session;
-    if (session === null || session.ended || !session.enforcesOrder) return mayPoll ? Way.poll : Way.command;
+    if (session === null || session.ended) return mayPoll ? Way.poll : Way.command;
+    if (!session.enforcesOrder) return mayPoll && !session.hasAbandoned ? Way.poll : Way.command;
     // A command that is sent again must not wait for later ones.
     const mayWait = call.session === null && call.route.isOrdered;
     if (!mayPoll || session.hasAbandoned) return mayWait && this.#isOpen(Way.poll) ? Way.later : Way.command;

@@ -135,19 +135,24 @@ t.test('a pop that is sent again gets the value of its first copy', async (t) =>
   t.equal(await cluster.settle(popped), 'a');
 });
 
-t.test('the poll after an abandoned write enters the log, so that the write cannot follow it', async (t) => {
-  const { cluster, repeat, entriesOf } = await start();
-  const client = cluster.client();
-  const stack = client.stack('s');
-  await repeat(3, () => stack.pop());
-  const aborting = new AbortController();
-  const { lastIndex } = cluster.leader!.core;
-  const pushed = client.stack('other').push(1, { signal: aborting.signal });
-  while (cluster.leader!.core.lastIndex === lastIndex) await cluster.run(0.05);
-  aborting.abort();
-  t.equal(await cluster.resultOrCode(pushed), 'ABORTED');
-  t.equal(await entriesOf(5, () => stack.pop()), 1);
-});
+for (const callers of ['ordered', 'unrelated'])
+  t.test(
+    `the poll after an abandoned write enters the log, so that the write cannot follow it: ${callers}`,
+    async (t) => {
+      const { cluster, repeat, entriesOf } = await start();
+      const client = cluster.client();
+      if (callers === 'unrelated') client.serveUnrelatedCallers();
+      const stack = client.stack('s');
+      await repeat(3, () => stack.pop());
+      const aborting = new AbortController();
+      const { lastIndex } = cluster.leader!.core;
+      const pushed = client.stack('other').push(1, { signal: aborting.signal });
+      while (cluster.leader!.core.lastIndex === lastIndex) await cluster.run(0.05);
+      aborting.abort();
+      t.equal(await cluster.resultOrCode(pushed), 'ABORTED');
+      t.equal(await entriesOf(5, () => stack.pop()), 1);
+    },
+  );
 
 t.test('an idempotency key remembers an empty answer', async (t) => {
   const { cluster, repeat } = await start();
