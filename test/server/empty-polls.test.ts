@@ -39,6 +39,31 @@ t.test('LPOP and /sPop of an empty stack write no entries', async (t) => {
   t.equal(await client.stack('list').exists(), false, 'LPOP still deletes an empty list');
 });
 
+t.test('under a rate, polls write no entries and get each value once', async (t) => {
+  const cluster = await NodeCluster.start(t, 1);
+  const node = await cluster.settled();
+  const file = new AuthFile(t);
+  const token = file.add('consumer', ['write']);
+  file.users['consumer']!.requestsPerSecond = 200;
+  file.write();
+  const server = await startServer({ node, listen: { port: 0 }, auth: file.path });
+  t.teardown(() => server.close());
+  await using producer = Client.local(node);
+  await using client = await Client.connect({ addresses: [`127.0.0.1:${server.port}`], token });
+  await producer.stack('s').create();
+  const stack = client.stack<number>('s');
+  for (let i = 0; i < 2; i++) await stack.pop();
+  const { lastIndex } = node.status();
+  await Promise.all(Array.from({ length: 300 }, () => stack.pop()));
+  t.equal(node.status().lastIndex, lastIndex, 'more polls than a burst allows write no entry');
+  const popped: number[] = [];
+  const poll = async (): Promise<void> => {
+    while (popped.length < 3) popped.push(...(await stack.popMany(1)));
+  };
+  await Promise.all([poll(), poll(), poll(), producer.stack('s').pushMany([3, 2, 1])]);
+  t.strictSame(popped, [1, 2, 3]);
+});
+
 t.test('a user who may pop but not read polls, and the audit log counts each pop once', async (t) => {
   const cluster = await NodeCluster.start(t, 1, { machineOf: () => builtInMachine() });
   const node = await cluster.settled();
