@@ -1,5 +1,4 @@
 import type { ApplyMeta, ChangeMeta } from '../state-machine.ts';
-import type { QueryMetadata } from './machine-types.ts';
 
 /**
  * The `meta` that a command gets. Its `version` is inherited and not enumerable, so a command that stores or returns
@@ -35,7 +34,7 @@ export function factsWith(version: number): typeof CommandFacts {
 }
 
 /** The `meta` that a query gets. Most queries do not ask for the time, so the clock is read only on demand. */
-export class QueryFacts implements QueryMetadata {
+export class QueryFacts implements ChangeMeta {
   readonly index: number;
   readonly revision: number;
   readonly #asked: ChangeMeta;
