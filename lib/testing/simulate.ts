@@ -70,11 +70,13 @@ export interface SimulateOptions<I = unknown, O = unknown, Machine extends State
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-/** Totals over all runs. */
+/** Totals over all runs. `JSON.stringify` writes its maps as objects. */
 export interface SimulateResult {
   readonly seeds: number;
   readonly simulatedMs: number;
-  /** Calls recorded with `actor.record`, and how many of them got no answer. */
+  /** How often `step` was called. */
+  readonly steps: number;
+  /** Calls recorded with `actor.record`, and how many of them got no answer. Other calls are not counted. */
   readonly operations: number;
   readonly unknown: number;
   /** How often each kind of fault and each other event occurred. */
@@ -109,22 +111,24 @@ export async function simulate<I = unknown, O = unknown, Machine extends StateMa
   assertOptions(options);
   const first = options.seed ?? options.from ?? 1;
   const count = options.seed === undefined ? (options.seeds ?? 100) : 1;
-  const faults = new Map<string, number>();
-  const events = new Map<string, number>();
-  const errors = new Map<ErrorCode, number>();
+  const faults = newCounts<string>();
+  const events = newCounts<string>();
+  const errors = newCounts<ErrorCode>();
   let simulatedMs = 0;
+  let steps = 0;
   let operations = 0;
   let unknown = 0;
   for (let seed = first; seed < first + count; seed++) {
     const result = await runOne(options, seed);
     simulatedMs += result.virtualMs;
+    steps += result.steps;
     operations += result.operations;
     unknown += result.unknown;
     add(faults, result.faults);
     add(events, result.events);
     add(errors, result.errors);
   }
-  return { seeds: count, simulatedMs, operations, unknown, faults, events, errors };
+  return { seeds: count, simulatedMs, steps, operations, unknown, faults, events, errors };
 }
 
 const known: ReadonlySet<unknown> = new Set(faultNames);
@@ -198,6 +202,12 @@ function runOne<I, O, Machine extends StateMachine>(
     judgeException: (exception) => failureForException(exception, options.expectedExceptions),
     options: options.options,
   }).run();
+}
+
+/** `JSON.stringify` writes a plain `Map` as `{}`, which in a log reads as a run without faults or errors. */
+function newCounts<Name extends string>(): Map<Name, number> {
+  const counts = new Map<Name, number>();
+  return Object.defineProperty(counts, 'toJSON', { value: () => Object.fromEntries(counts) });
 }
 
 function add<Name>(total: Map<Name, number>, counts: ReadonlyMap<Name, number>): void {

@@ -1,4 +1,6 @@
 // @shares-process
+import { CordwoodError } from '../../protocol/errors.ts';
+import assert from 'node:assert/strict';
 import t from '../support/tap.ts';
 import { CommandError } from '../../lib/machine/faults/command-error.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
@@ -54,6 +56,25 @@ t.test('your own machine can be tested with an invariant and a model', async (t)
   t.ok(result.operations > 100, `${result.operations} operations`);
   t.ok(asked > result.operations, `looked ${asked} times`);
   t.ok([...result.faults.values()].reduce((a, b) => a + b, 0) > 50);
+});
+
+t.test('the result counts steps that record nothing, and survives JSON', async (t) => {
+  let steps = 0;
+  const result = await simulate({
+    machine: () => counter(),
+    seeds: 2,
+    step: ({ client }) => {
+      if (++steps % 10 === 0) throw new CordwoodError('BAD_COMMAND', 'refused');
+      return client.send(1);
+    },
+  });
+  t.strictSame([result.steps, result.operations], [steps, 0]);
+  t.equal(result.errors.get('BAD_COMMAND'), Math.floor(steps / 10));
+  const logged = JSON.parse(JSON.stringify(result)) as Record<string, object>;
+  for (const name of ['faults', 'events', 'errors'] as const) {
+    t.ok(result[name].size > 0, name);
+    assert.deepEqual(result[name], new Map(Object.entries(logged[name]!)));
+  }
 });
 
 t.test('a violated invariant is found, with a seed that reproduces it', async (t) => {
