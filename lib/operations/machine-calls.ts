@@ -13,6 +13,7 @@ import {
   type Result,
   write,
 } from '../../protocol/operations/operation.ts';
+import { headerBytes, strLength } from '../bytes/msgpack-in-place.ts';
 import { jsonOf } from './encoded-value.ts';
 import { Vocabulary } from './words.ts';
 
@@ -44,7 +45,30 @@ function resultOf(answer: Uint8Array, outcome: CordwoodError['outcome']): Result
   throw new CordwoodError('PROTOCOL_ERROR', message, { outcome });
 }
 
-function common(verb: 'send' | 'ask'): Omit<Declaration, 'summary'> {
+/** How the built-in types refuse a call that has no op, and how a machine with collections refuses one that has no name. */
+const NO_OP = 'A command is an array [op, …].';
+const NO_NAME = /^Not a (?:command|query)\. Send \[name, input\] with one of these names: (.*)$/s;
+const ONLY_IN_DEFAULT = 'exists only in the namespace "default"';
+
+/** Explains why a call has reached no command or query. The machine's own texts are stored, so they cannot change. */
+function explain(call: 'command' | 'query', refusal: Uint8Array, { op, name }: Fields): string | undefined {
+  if (strLength(refusal, 0, refusal.length) < 0) return undefined;
+  const written = new TextDecoder().decode(refusal.subarray(headerBytes(refusal[0]!)));
+  const names = NO_NAME.exec(written)?.[1];
+  if (op !== undefined && (written === 'Unknown operation.' || names !== undefined))
+    return (
+      `no part has the op ${op as number}: leave op out, unless the ${call} is for a part made with definePart. ` +
+      `Such a part ${ONLY_IN_DEFAULT}, and only once all nodes have it`
+    );
+  const unnamed = `the ${call} has no name: put its name before the JSON, or at the end of the URL's path`;
+  if (names !== undefined) return `${unnamed}. Use one of these names: ${names}`;
+  if (written !== NO_OP) return undefined;
+  return name === undefined
+    ? `${unnamed}. If it has one, check that the nodes run a custom machine, which ${ONLY_IN_DEFAULT}`
+    : `no custom machine takes this ${call}: check that the nodes run one. It ${ONLY_IN_DEFAULT}`;
+}
+
+function common(verb: 'send' | 'ask', call: 'command' | 'query'): Omit<Declaration, 'summary'> {
   // `nc` prints JSON, also for text.
   const reply = (result: Result, isJson: boolean): string | undefined =>
     isJson ? undefined : jsonOf(result['value'] as Uint8Array);
@@ -52,6 +76,7 @@ function common(verb: 'send' | 'ask'): Omit<Declaration, 'summary'> {
     wire: {
       write: writeCall,
       read: (answer) => resultOf(answer, verb === 'send' ? 'unknown' : 'not_applied'),
+      explain: (refusal, fields) => explain(call, refusal, fields),
     },
     answers: value({ isJson: true }),
     shows: 'result=value',
@@ -62,7 +87,7 @@ function common(verb: 'send' | 'ask'): Omit<Declaration, 'summary'> {
 
 function named(verb: 'send' | 'ask', call: 'command' | 'query'): Declaration {
   return {
-    ...common(verb),
+    ...common(verb, call),
     summary: `send a ${call} to a custom state machine`,
     help:
       `Sends a ${call} to a custom state machine, and prints its result. JSON without a name is the whole ${call}, for a ` +
@@ -80,7 +105,7 @@ function named(verb: 'send' | 'ask', call: 'command' | 'query'): Declaration {
 
 function whole(verb: 'send' | 'ask', call: 'command' | 'query'): Declaration {
   return {
-    ...common(verb),
+    ...common(verb, call),
     summary: `send a ${call} that has no name`,
     takes: [input(`the whole ${call} as JSON`)],
     http: `POST /v1/machine/${verb}`,

@@ -112,6 +112,8 @@ export interface Declaration extends View {
     | {
         readonly write: (out: ByteWriter, fields: Fields) => void;
         readonly read: (answer: Uint8Array) => Result;
+        /** Returns a better message for a `badCommand` with this body, if the request explains it. */
+        readonly explain: (refusal: Uint8Array, fields: Fields) => string | undefined;
       }
     | undefined;
   /** The result of `run`, if it has other fields than `answers`. */

@@ -129,6 +129,31 @@ t.test('inputs and results', async (t) => {
   t.equal(await post('ask/count'), '200 {"result":1}', 'no refused request has run');
 });
 
+t.test('a call that reaches no command says what to change', async (t) => {
+  for (const machine of [combined, book]) {
+    const { post, command, nc } = await serve(t, machine);
+    t.equal(
+      await command(['send', 'plase']),
+      '2 cordwood: BAD_COMMAND There is no command "plase". Use one of these names: place, send. (not_applied)',
+    );
+    t.match(await post('ask/cuont'), /^400 .*There is no query .*Use one of these names: count, echo\."/);
+    t.match(
+      await post('send/place?op=501', '{}'),
+      /^400 .*BAD_COMMAND.*"no part has the op 501: leave op out/,
+    );
+    t.match(
+      await command(['send', '{"id":"a"}']),
+      /^2 .*the command has no name: put its name before the JSON/,
+    );
+    t.match(await nc(['ask 7']), [/^ERR BAD_COMMAND the query has no name/]);
+    if (machine === combined)
+      t.match(await command(['ask', 'count', '--namespace', 'x']), /^2 .*no custom machine .* "default"/);
+    t.equal(await post('ask/count'), '200 {"result":0}');
+  }
+  const { post } = await serve(t, () => builtInMachine());
+  t.match(await post('send/place'), /^400 .*no custom machine takes this command/);
+});
+
 t.test('JSON without a name is the whole call', async (t) => {
   const { port, post, command, nc } = await serve(t, () =>
     defineMachine({

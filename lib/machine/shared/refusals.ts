@@ -53,6 +53,8 @@ const CORRECTED: readonly (readonly [RegExp, string])[] = [
       'Until the upgrade of an older cluster is activated, they are also limited to 4294967296 bytes.',
   ],
   [/^(The maps have reached their limit)\.$/, '$1 of 4294967296 bytes.'],
+  // Few callers write the array themselves.
+  [/^(There is no (?:command|query) ".*"\.) Send \[name, input\] with (one of these names: )/s, '$1 Use $2'],
   // A machine of the user's gets the operations for which there is no part.
   [/^Not a (command|query)\. Send .*$/s, `$& If this request came from a built-in data type, ${GIVE_PART}.`],
   [
