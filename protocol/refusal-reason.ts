@@ -3,7 +3,9 @@
  * can therefore still show or search the message, which they could not if the body were a map or an array.
  */
 
-const SEPARATOR = '\x1f';
+/** In UTF-8, this byte is never part of another character. */
+export const REASON_SEPARATOR = 0x1f;
+const SEPARATOR = String.fromCharCode(REASON_SEPARATOR);
 
 /** Returns the text of a refusal. A message may quote a caller's input, which must not pass for a reason. */
 export function joinReason(message: string, reason?: string): string {

@@ -12,6 +12,8 @@ const MAX_NAMED_WRITES = 32;
 /** Up to this many keys of one change are found faster in a list than in a map. */
 const FEW_KEYS = 16;
 const NO_NAME = 0;
+/** A longer reason counts whole in the digest, but only its beginning is remembered. */
+const MAX_NAMED_REASON_BYTES = 100;
 
 /** What is remembered of an entry. */
 export interface EntryEffects {
@@ -32,11 +34,12 @@ export interface EntryEffects {
  * ```
  * | digest u32 | name u32 | writes u32 | then for each write: | collection u32 | value's checksum u32 | keyBytes u32 | key … |
  * ```
+ * The reason of a refusal is recorded as a write to the collection `NO_NAME`, with the reason as its key.
  */
 export class Effects {
   /** The digests of the last entry's changes, as u32. */
   readonly digests: ByteWriter = new ByteWriter(1024);
-  /** Covers those changes of the last entry that defined machines have made; 0 if there are none. */
+  /** Covers those changes of the last entry that defined machines have made, and refusals with a reason; 0 if there are none. */
   definedDigest = 0;
   /** Index of the last entry with a change. */
   changedIndex = 0;
@@ -59,6 +62,7 @@ export class Effects {
   // The change that is running.
   #start = 0;
   #name = NO_NAME;
+  #hasReason = false;
   #writes = 0;
   #sum = 0;
   /** The hashes of its keys, each followed by the term that its last write has added to `#sum`. */
@@ -137,6 +141,7 @@ export class Effects {
   beginChange(): void {
     this.#start = this.#records.position;
     this.#name = NO_NAME;
+    this.#hasReason = false;
     this.undo();
   }
 
@@ -158,6 +163,13 @@ export class Effects {
     this.#sum = (this.#sum + term - this.#replace(keyHash, term)) | 0;
     if (this.#writes++ < this.#maxNamedWrites)
       this.#records.u32(collection).u32(value).u32(keyBytes).bytes(key, 0, keyBytes);
+  }
+
+  /** Notes the reason with which the command is refused. Unlike the message, it is a code on which callers act. */
+  refuse(reason: Uint8Array): void {
+    this.#hasReason = true;
+    const named = Math.min(reason.length, MAX_NAMED_REASON_BYTES);
+    this.write(NO_NAME, 0, reason, named, crcOf(reason, 0, reason.length));
   }
 
   /** Forgets the writes of this change, because they were rolled back. */
@@ -200,7 +212,8 @@ export class Effects {
     this.changedIndex = this.#index;
     this.#entryDigest = mix(this.#entryDigest, digest);
     // A replica that lacks a part, or a command, refuses it without knowing a name.
-    if (isOk && this.#name !== NO_NAME) this.definedDigest = mix(this.definedDigest, digest);
+    if ((isOk && this.#name !== NO_NAME) || this.#hasReason)
+      this.definedDigest = mix(this.definedDigest, digest);
   }
 
   endTick(): void {
@@ -225,7 +238,12 @@ export class Effects {
     for (let left = readU32(records, start + 8); left > 0; left--) {
       const end = at + 12 + readU32(records, at + 8);
       const key = JSON.stringify(Buffer.from(records.subarray(at + 12, end)).toString());
-      writes.set(`key ${key} of "${this.#names[readU32(records, at)]}"`, readU32(records, at + 4));
+      const collection = readU32(records, at);
+      const what =
+        collection === NO_NAME
+          ? `its refusal with the reason ${key}`
+          : `key ${key} of "${this.#names[collection]}"`;
+      writes.set(what, readU32(records, at + 4));
       at = end;
     }
     const name = this.#names[readU32(records, start + 4)]!;

@@ -4,7 +4,7 @@ import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Collection } from '../../lib/machine/defined/collection.ts';
 import { engineFeature } from '../../lib/machine/features.ts';
-import { collection, defineMachine, ReplicatedState } from '../../lib/machine/index.ts';
+import { collection, CommandError, defineMachine, ReplicatedState } from '../../lib/machine/index.ts';
 import { encodeCommand } from '../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/constants.ts';
 
@@ -85,4 +85,21 @@ t.test('a command that returns its facts answers as it did before they had a ver
     (all, _, meta) =>
       all.set('a', facts ?? meta).update('a', facts ?? meta);
   t.equal(applied(storing()).digest, applied(storing({ index: 2, timeMs: 2 })).digest);
+});
+
+t.test('the reason of a refusal counts from level 8 on, and its message never does', async (t) => {
+  const sums = (level: number, message: string, reason?: string): number[] => {
+    const { digest, hash } = applied(() => {
+      throw new CommandError(message, { reason });
+    }, level);
+    return [digest, hash];
+  };
+  const plain = sums(7, 'No.');
+  t.strictSame(sums(7, 'No.', 'dup'), plain);
+  t.strictSame(sums(7, 'No order a\x1fb.'), plain, 'a message with the separator');
+  t.strictSame(sums(8, 'No order a\x1fb.'), plain);
+  t.strictSame(sums(8, 'Taken.', 'dup'), sums(8, 'No.', 'dup'));
+  const long = 'x'.repeat(200);
+  const all = [undefined, 'dup', 'duplicate', `${long}1`, `${long}2`].map((reason) => sums(8, 'No.', reason));
+  t.equal(new Set(all.flat()).size, 10);
 });

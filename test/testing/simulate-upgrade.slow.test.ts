@@ -103,3 +103,29 @@ t.test('ask has the types of the machine, and still takes a whole query', async 
     invariant: ({ ask }) => assert.deepEqual([ask('cents', 'none'), ask('version')], [0, 1]),
   });
 });
+
+t.test('the reason of a refusal is compared, and its message is not', async (t) => {
+  const refusing = (version: number, message: string, reason?: string) => () =>
+    defineMachine({
+      name: 'book',
+      version,
+      oldestVersion: 1,
+      collections: { orders: collection() },
+      commands: {
+        place() {
+          throw new CommandError(message, { reason });
+        },
+      },
+    });
+  const upgrade = (message: string, reason?: string): Promise<unknown> =>
+    simulateUpgrade({
+      from: refusing(1, 'No.', 'duplicate'),
+      to: refusing(2, message, reason),
+      seed: 1,
+      step,
+    });
+  const named = /the command "place" .* differs in its refusal with the reason "dup(licate)?"\. The call was/;
+  await t.rejects(upgrade('No.', 'dup'), named);
+  await t.rejects(upgrade('No.'), named);
+  t.strictSame(await upgrade('This ID is taken.', 'duplicate'), { seeds: 1 });
+});

@@ -5,6 +5,7 @@ import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import {
   PAUSE_NOTES_LEVEL,
+  REASON_LEVEL,
   REFUSALS_LEVEL,
   SKIPPED_REVISIONS_LEVEL,
   UNORDERED_DIGESTS_LEVEL,
@@ -46,6 +47,7 @@ import { WriteHolds } from '../write-holds.ts';
 import {
   checksumOf,
   isMachineStatus,
+  reasonIn,
   unorderedChecksumOf,
   refuseLost,
   writeLostAnswer,
@@ -216,6 +218,10 @@ export class MachineChanges implements MachineContext {
     if (!isMachineStatus(status))
       throw this.#fail(`answered with status ${status} in apply. ${wayOut('apply')}`);
     if (status > Status.empty) this.#failed(status, bytes, start, end, meta);
+    if (status === Status.badCommand && effects !== null && this.engineLevel >= REASON_LEVEL) {
+      const reason = reasonIn(out.buffer, body, out.position);
+      if (reason !== null) effects.refuse(reason);
+    }
     effects?.endCommand(
       (effects.ignoresOrder ? unorderedChecksumOf : checksumOf)(status, out.buffer, body, out.position),
       status === Status.ok,

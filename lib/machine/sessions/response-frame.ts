@@ -9,9 +9,9 @@ import { frameEndInView, REQUEST_ID_AT } from '../../../protocol/client/write-fr
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { joinReason } from '../../../protocol/refusal-reason.ts';
+import { joinReason, REASON_SEPARATOR } from '../../../protocol/refusal-reason.ts';
 import { mix, unorderedChecksum } from '../../bytes/unordered-checksum.ts';
-import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
+import { headerBytes, strLength, writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import { awaitsDescriptor, type BadPage } from '../../bytes/paging/bad-pages.ts';
 import { askMachine, type ChangeMeta, type StateMachine, thrownText } from '../state-machine.ts';
 import { noteMistake } from '../faults/callback-faults.ts';
@@ -111,6 +111,14 @@ export function checksumOf(status: number, b: Uint8Array, start: number, end: nu
 /** Replaces `fold` and `checksumOf` from `UNORDERED_DIGESTS_LEVEL` on, if the machine runs a user's code. */
 export function unorderedChecksumOf(status: number, b: Uint8Array, start: number, end: number): number {
   return isRefusal(status) ? status : mix(status, unorderedChecksum(b, start, end));
+}
+
+/** Returns the bytes of the reason in the body of a `badCommand`; null if it has none. */
+export function reasonIn(b: Uint8Array, start: number, end: number): Uint8Array | null {
+  if (strLength(b, start, end) < 0) return null;
+  const text = b.subarray(start + headerBytes(b[start]!), end);
+  const at = text.indexOf(REASON_SEPARATOR);
+  return at < 0 ? null : text.subarray(at + 1);
 }
 
 function isRefusal(status: number): boolean {

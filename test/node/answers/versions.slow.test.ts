@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { Client } from '../../../lib/built-in/client.ts';
-import { collection, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
+import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { simulateUpgrade, type UpgradeActor } from '../../../lib/testing/simulate-upgrade.ts';
@@ -182,3 +182,38 @@ t.test(
     });
   },
 );
+
+const REFUSING: Record<string, (version: number, refuse: () => never) => StateMachine> = {
+  collections: (version, place) =>
+    defineMachine({
+      name: 'm',
+      version,
+      oldestVersion: 1,
+      collections: { a: collection() },
+      commands: { place },
+    }),
+  'one value': (version, apply) =>
+    defineMachine({ name: 'm', version, oldestVersion: 1, initial: () => ({}), apply, query: apply }),
+};
+
+for (const [form, make] of Object.entries(REFUSING))
+  t.test(`replicas compare the reason of a refusal, and not its message: ${form}`, async (t) => {
+    const machine = (version: number, message: string, reason: string) => () =>
+      make(version, () => {
+        throw new CommandError(message, { reason });
+      });
+    /** Upgrades both followers, and resolves to the code of one refusal, and the number of states after it. */
+    const upgraded = async (message: string, reason: string): Promise<unknown[]> => {
+      const { simulation, client, restart, outcome } = await cluster(machine(1, 'No.', 'duplicate'));
+      for (const { id } of simulation.followers) await restart(id, machine(2, message, reason));
+      const refusal = await outcome(client.send(['place']));
+      return [refusal, new Set(simulation.nodes.map(({ raft }) => raft!.state.answersHash)).size];
+    };
+    // The header of this str contains the byte of the separator.
+    const message = 'x'.repeat(0x11f - '\x1fduplicate'.length);
+    t.strictSame(await upgraded(message, 'duplicate'), [REFUSED, 1]);
+    await t.rejects(upgraded('No.', 'dup'), {
+      code: 'STATE_DIVERGED',
+      message: /differs in its refusal with the reason "dup"/,
+    });
+  });
