@@ -13,6 +13,7 @@ import {
 import { PATIENCE_MS, until } from '../../support/until.ts';
 import { AUTHORITY, issueWithOpenssl, lacksOpenssl } from '../../transport/certificates/support/openssl.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
+import { memoryOf } from '../support/close-server.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 import { encrypted, sayEncrypted } from '../support/tls-server.ts';
 
@@ -124,6 +125,35 @@ t.test('the connections of a retired CA end, and no others', async (t) => {
   t.equal(await withToken.stack('s').push(1), 8);
   t.equal(await answerOf(kept, 'LPUSH s 1\r\n'), ':9\r\n');
   kept.destroy();
+});
+
+t.test('a slow HTTP consumer of a retired CA gets the values that it has popped', async (t) => {
+  const old = createAuthority('the old one', 100);
+  const { certs, connect, port, server } = await serve(t, authority.certificate + old.certificate);
+  await using client = await connect(userCertificate('shop'));
+  const stack = client.stack('s');
+  // Together, the replies are larger than the buffers of the kernel.
+  const [count, value] = [8, '.'.repeat(3_000_000)];
+  for (let n = 0; n < count; n++) await stack.push(value);
+  const outdated = userCertificate('shop', old);
+  const [slow, waiting] = [await encrypted(port, outdated), await encrypted(port, outdated)];
+  t.teardown(() => [slow, waiting].forEach((socket) => socket.destroy()));
+  // Its second request never ends, so it is closed when the time for the last answers is over.
+  await new Promise((resolve) => waiting.once('data', resolve).write(push() + push().slice(0, -1)));
+  await stack.pop();
+  slow.pause().write('POST /sPop HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\ns'.repeat(count));
+  // Only a reply that the kernel does not take is still in the node.
+  await until('an unsent reply', () => memoryOf(server).output.bytes > 0);
+
+  writeCertificates(certs, nodeCertificate());
+  await server.reload();
+  await until('the other connection to end', () => waiting.destroyed);
+  const chunks: Buffer[] = [];
+  slow.on('data', (chunk: Buffer) => chunks.push(Buffer.from(chunk))).resume();
+  await until('the connection to end', () => slow.destroyed);
+  const left = await stack.size();
+  t.ok(left > 0, 'the later pops have not run');
+  t.equal(Buffer.concat(chunks).toString().split(value).length - 1, count - left);
 });
 
 t.test('a client whose files were renewed in time loses no call with its old connection', async (t) => {
