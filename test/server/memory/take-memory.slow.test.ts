@@ -90,6 +90,52 @@ t.test('pops and moves are repeated by the client, and keep their values until t
   await until('the memory to be free', () => isFree(memory));
 });
 
+t.test('a refused pop with a wait holds up no write of its client, and then gets its value', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  const stack = client.stack('s');
+  for (let n = 0; n < 2; n++) await stack.push(large(n));
+  for (const name of ['aborted', 'brief']) await client.stack(name).push(large(9));
+  const release = holdTaken(memory);
+  t.teardown(release);
+  const abort = new AbortController();
+  const waitMs = 3_600_000;
+  const values = Promise.all([stack.pop({ waitMs }), stack.move('other', { waitMs })]);
+  const aborted = client.stack('aborted').pop({ waitMs, signal: abort.signal });
+  await until('the refusal', () => isRefusing(memory));
+  for (let n = 1; n <= 5; n++) t.equal(await client.stack('small').push(n, { timeoutMs: 5000 }), n);
+  await t.rejects(client.stack('brief').pop({ waitMs: 100, timeoutMs: 500 }), {
+    code: 'BUSY',
+    outcome: 'not_applied',
+  });
+  abort.abort(new Error('enough'));
+  await t.rejects(aborted, { message: /enough|abort/ });
+  t.equal(await stack.size(), 2);
+  release();
+  t.strictSame((await values).map(numberOf).toSorted(), [0, 1]);
+});
+
+t.test(
+  "a worker handles a value once, although its deletion waits for the handler's refused pop",
+  async (t) => {
+    const { client, memory } = await serveSmallNode(t);
+    await client.stack('large').push(large(0));
+    await client.stack('s').push(1);
+    t.teardown(holdTaken(memory));
+    const pops: Promise<unknown>[] = [];
+    await client
+      .stack('s')
+      .work(
+        () => void pops.push(t.rejects(client.stack('large').pop({ timeoutMs: 4000 }), { code: 'BUSY' })),
+        {
+          leaseMs: 3000,
+          untilEmpty: true,
+        },
+      );
+    await Promise.all(pops);
+    t.equal(pops.length, 1);
+  },
+);
+
 t.test('a renewal overtakes the refused pops of its client', async (t) => {
   const { node, client, memory } = await serveSmallNode(t);
   await using local = Client.local(node);
