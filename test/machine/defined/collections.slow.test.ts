@@ -191,8 +191,7 @@ t.test('replicas agree under every kind of fault', async (t) => {
         : calls.send('transfer', { from: name(), to: name(), amount }).catch(() => undefined);
     },
     invariant({ ask: query }) {
-      for (const [, balance] of query<[string, number][]>('list'))
-        if (balance < 0) throw new Error('an account is overdrawn');
+      for (const [, balance] of query('list')) if (balance < 0) throw new Error('an account is overdrawn');
     },
   });
   t.equal(seeds, sampleSize(15));
