@@ -4,13 +4,16 @@ import type { Repository } from './repository.ts';
 import { hourOf, THINNED_MS } from './retention.ts';
 
 /*
- * Copies of the journal have no indexes, so one that is missing leaves no hole. Instead, each copy names the one before it, and
- * each piece of the log the latest that was complete.
+ * Journal copies are not numbered, so a missing copy leaves no visible gap. To reveal it, each copy names its
+ * predecessor, and each piece of the log names the latest complete copy.
  */
 
 const SLACK_MS = 3_600_000;
 
-/** Returns the times that are `named`, and at which none of `copies` was taken, in order. Those that retention has thinned out do not count. */
+/**
+ * Returns, in order, the `named` times for which `copies` has no copy. Copies that retention may have thinned
+ * out do not count as missing.
+ */
 export async function missingCopies(
   repository: Repository,
   { history, seenMs }: Pick<Extent, 'history' | 'seenMs'>,
@@ -24,7 +27,8 @@ export async function missingCopies(
   for (const takenMs of [...new Set(named)].filter((each) => !present.has(each)).sort((a, b) => a - b)) {
     while (next < copies.length && copies[next]!.takenMs < takenMs) next++;
     const later = copies[next];
-    // Only a large copy of the same hour replaces another. Thinning runs some time after the last sign of life.
+    // Retention deletes a copy only in favour of a later copy of the same hour that has parts, and only after
+    // `THINNED_MS`. `SLACK_MS` allows for thinning that ran after the history's last sign of life.
     const mayBeThinned =
       later !== undefined &&
       hourOf(later) === hourOf({ takenMs }) &&

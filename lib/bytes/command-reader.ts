@@ -111,7 +111,9 @@ export class CommandReader {
   #omittedFrom = 0;
   readonly #level: ReaderLevel;
 
-  /** With a `level`, it refuses newer operations and fields in the words of a release that does not have them. */
+  /**
+   * With a `level`, refuses newer operations and fields with the same messages as a release that lacks them.
+   */
   constructor(operations: Operations<string>, level: ReaderLevel = ANY_LEVEL) {
     this.#level = level;
     for (const operation of Object.values(operations)) {
@@ -208,7 +210,8 @@ export class CommandReader {
   /** Returns where the `given` fields end; −1 if they are not valid. */
   #readFields(steps: readonly Step[], given: number, bytes: Uint8Array, at: number, end: number): number {
     if (given > steps.length) return this.fail(TOO_MANY_FIELDS);
-    // Commands of one form come in runs, and a plain push of a job leaves out eight fields.
+    // Consecutive commands often have the same form, so their omitted fields are not marked again. A plain
+    // job push omits eight.
     const isAsBefore = steps === this.#omittedSteps && given === this.#omittedFrom;
     if (!isAsBefore) this.#omittedSteps = null;
     const source = this.#sources.of(bytes);
@@ -242,7 +245,7 @@ export class CommandReader {
         return false;
       }
       if (slot.follows !== null) {
-        // Its place depends on the next command.
+        // This slot's position depends on the preceding text, so it must be set again for the next command.
         slot.start = slot.follows.end + 1;
         staysOmitted = false;
       }

@@ -1,6 +1,6 @@
 import type { Slab } from './paging/slab-sizes.ts';
 
-/** Not 32 bits: a node that serves transactions opens that many views within weeks. */
+/** Not a 32-bit array: a node that serves transactions opens 2^32 views within weeks. */
 const NONE = new Float64Array(0);
 
 /**

@@ -25,13 +25,14 @@ const unsettled = new Set<WeakRef<HeldSlabs>>();
 
 /** The slabs of a pool that were given up while a view may have referred to them. */
 export class HeldSlabs {
-  /** Those that may have become free since a view was closed. None of the lists is empty. */
+  /** The lists of slabs that may have become free because a view was closed. None of the lists is empty. */
   readonly due: DeferredFrees[] = [];
   readonly #pool: Owner;
   readonly #views: SlabViews;
   /**
-   * Each slab has the newest view at the time when it was given up. No later view refers to it. They are listed under the
-   * newest open view that may, so that thousands of short views do not each go through all that a backup holds.
+   * Each slab is stored with the newest view at the time when it was given up, since no later view refers to
+   * it. Slabs are listed under the newest open view that may refer to them, so that closing each of thousands
+   * of short views does not scan all the slabs that a backup holds.
    */
   readonly #byView = new Map<number, DeferredFrees>();
   #weakly: WeakRef<HeldSlabs> | undefined;

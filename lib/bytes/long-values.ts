@@ -12,8 +12,8 @@ import type { SlabWiper } from './slab-wiper.ts';
 export class LongValues {
   readonly #pool: SlabPool;
   /**
-   * The slab that follows each full one. The slabs do not say so themselves, so that removing a value reads nothing. Entries
-   * are only overwritten, because a view may still follow them.
+   * For each full slab, the next slab of its value. The links are not stored in the slabs, so that removing a
+   * value reads nothing. They are overwritten but never deleted, because a view may still follow them.
    */
   readonly #next = new Map<Slab, Slab>();
 

@@ -21,7 +21,7 @@ export function dropsNamespace(bytes: Uint8Array, start: number, end: number): b
   return opOf(bytes, start, end) === DROP_NAMESPACE_OP;
 }
 
-/** Reads the beginning of a request within a namespace. Only the form of `namespacePrefix` is one. */
+/** Reads the namespace prefix of a request. Only the exact encoding of `namespacePrefix` is recognised. */
 export class NamespaceReader {
   /** Where the name begins in the request that was read last. It ends where the inner request begins. */
   nameAt = 0;

@@ -16,7 +16,10 @@ interface FileAges {
   latest: number;
   /** The same for the records before each of these positions. */
   marks: Mark[];
-  /** No record counts as older, because one of them has moved then. */
+  /**
+   * A lower bound for the ages of all records of the file: the entry of the latest move that `#moves` no
+   * longer lists.
+   */
   floor: number;
 }
 
@@ -28,9 +31,9 @@ const NEWEST_FILES = 16;
 const SAVED_BYTES = 20;
 
 /**
- * Knows since which entry of the log the records of page files have had their content and their places. A peer that cannot get
- * beyond an earlier entry than this node's may then still supply one. Snapshots have these, because after a crash of all nodes,
- * each may be held up before the snapshot of the next.
+ * Tracks since which log entry each record of a page file has had its content and its place. With this, a
+ * peer that is blocked at an earlier entry than this node can still supply a record. Snapshots store the
+ * ages, because after a crash of all nodes, each node may be blocked before the snapshot of the next.
  */
 export class RecordAges {
   /** The entry that is being applied, or was last; `Infinity` while a state is restored. */

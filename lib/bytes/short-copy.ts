@@ -30,9 +30,12 @@ export function copyWords(from: DataView, start: number, end: number, to: DataVi
   for (; start < end; start++, at++) to.setUint8(at, from.getUint8(start));
 }
 
-/** Commands are in shared memory, from which `set` copies byte by byte. But only `set` allows an overlap. */
+/**
+ * Prefers `Buffer.fill`, because `set` copies byte by byte from shared memory, where commands are. Only `set`
+ * allows an overlap.
+ */
 function copyLong(from: DataView, start: number, end: number, to: DataView, at: number): void {
-  // The new views would reach beyond these, into other data of the same memory.
+  // The views below are made on the underlying buffers, so without this check they could reach other data.
   if (start < 0 || at < 0 || end > from.byteLength || at + end - start > to.byteLength)
     throw new RangeError('a copy is outside the bounds of its views');
   const source = bytesOf(from, start, end);

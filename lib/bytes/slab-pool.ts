@@ -60,12 +60,17 @@ export class SlabPool implements PagedPool, TabledPool {
   packer: { step(): boolean } | null = null;
   /** Set by an owner whose slabs have parts that are not in use. */
   survey: Survey | null = null;
-  /** The positions of the owner's map of timers and of the maps with the same keys; and the lost keys whose timers do not run. */
+  /**
+   * `timers`: the positions of the owner's timer map and of the maps with the same keys. `pausedKeys`: the
+   * lost keys whose timers do not run.
+   */
   timers: { readonly at: number; readonly keyedAlike: readonly number[] } | null = null;
   pausedKeys: readonly Pick<ContentRange, 'owner' | 'key' | 'before'>[] | null = null;
   /** Set during a vacuum. */
   wiper: SlabWiper | null = null;
-  /** The address of a number that is not in use is the next such number plus one. */
+  /**
+   * Free slab numbers form a linked list here: the address of a free number is the next free number plus one.
+   */
   readonly #places = new SlabPlaces();
   /** How many numbers have been given out, how many are in use, and the last one that came back, or −1. */
   #numbers = 0;
@@ -334,7 +339,7 @@ export class SlabPool implements PagedPool, TabledPool {
       if (slab === NO_SLAB) continue;
       const wasUsed = (places.frame(slab) & USED) !== 0;
       places.setFrame(slab, places.frame(slab) & ~USED);
-      // A holder's accesses are seen only if it has to ask again.
+      // A holder bypasses the `USED` flag, so it must look the slab up again for its next access to count.
       chunk.holders?.[place]?.slabMoved(slab);
       if (isHot || (stays && (wasUsed || this.#places.address(slab) === 0))) continue;
       const start = place * slabBytes;
@@ -383,7 +388,10 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#views.slabsMoved?.();
   }
 
-  /** Makes a slab unreadable for good, because a backup or a repair lacks it. All open views may refer to it. */
+  /**
+   * Makes a slab permanently unreadable, because a backup or a repair lacks it. All open views may refer to
+   * it.
+   */
   lose(slab: Slab): void {
     const files = this.#pager?.files ?? null;
     if (files === null)
@@ -437,7 +445,7 @@ export class SlabPool implements PagedPool, TabledPool {
     if (frame === 0) this.#write(slab, this.#read(slab), 0);
     else {
       const chunk = this.#chunks[frame >>> CHUNK_SHIFT]!;
-      // Otherwise the holder would go on changing the slab, and its copy on disk would count as current.
+      // Otherwise the holder would continue to change the slab, and its copy on disk would count as current.
       chunk.holders?.[placeOf(frame)]?.slabMoved(slab);
       this.#write(slab, chunk.memory, placeOf(frame) * bytes);
     }
@@ -489,7 +497,7 @@ export class SlabPool implements PagedPool, TabledPool {
     try {
       return this.#pager!.read(this, slab);
     } catch (error) {
-      // A search has got only half way, and must not be taken for the last one.
+      // A tree search was interrupted halfway, so its cached path must be invalidated.
       this.#views.slabsMoved?.();
       throw error;
     }

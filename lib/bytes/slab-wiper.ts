@@ -28,7 +28,7 @@ export class SlabWiper {
     this.#used[slab] = usedBytes;
   }
 
-  /** For a slab that says itself what is in use. All of a pool have the same `wipe`. */
+  /** For a slab whose own content says which bytes are in use. All pages of a pool have the same `wipe`. */
   notePage(slab: Slab, wipe: (page: Uint8Array) => void): void {
     this.#used[slab] = PAGE;
     this.#wipePage = wipe;
@@ -48,7 +48,7 @@ export class SlabWiper {
     return bytes;
   }
 
-  /** Includes the free places, or the next slabs there would bring their content back to the disk. */
+  /** Also wipes the free places, or the next slabs there would write the old content to disk again. */
   wipeChunk({ capacity, memory, slabBytes, slabs }: Chunk): void {
     for (let place = 0; place < capacity; place++) {
       const bytes = memory.subarray(place * slabBytes, (place + 1) * slabBytes);

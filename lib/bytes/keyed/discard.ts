@@ -16,8 +16,9 @@ export function isInRange(range: LostRange, key: Uint8Array): boolean {
 }
 
 /**
- * Removes the keys of `ranges` from `map`, without reading a page that has no others. Nobody knows how many those had, so
- * all entries are counted anew. The slabs of such pages are not freed.
+ * Removes the keys of `ranges` from `map`, without reading any page that lies entirely within them. The
+ * number of keys on such pages is unknown, so the remaining entries are recounted. The slabs of such pages
+ * are not freed.
  */
 export function discardRanges(map: KeyedMap, ranges: readonly LostRange[]): void {
   const whole = joined(ranges);
@@ -27,7 +28,7 @@ export function discardRanges(map: KeyedMap, ranges: readonly LostRange[]): void
       map.tree.cut(viewOf(branch.from), branch.height);
       if (isRoot) break;
     }
-  // The pages of replicas end at different keys.
+  // Pages end at different keys on each replica, so the remaining keys of the ranges are deleted one by one.
   for (const { key, before } of whole)
     for (const cursor = map.cursor({ from: key, before: before ?? undefined }); cursor.next();)
       map.delete(copyOf(cursor.key.buffer, 0, cursor.key.position));
@@ -37,7 +38,10 @@ export function discardRanges(map: KeyedMap, ranges: readonly LostRange[]): void
   if (map.count === 0) map.tree.shed();
 }
 
-/** A page that is cut out leaves its keys to a neighbour, which must not reach out of its own range then. */
+/**
+ * Merges ranges that overlap or touch. A page that is cut out passes its key range to a neighbour, and a lost
+ * neighbour must still lie within a single range after that.
+ */
 function joined(ranges: readonly LostRange[]): LostRange[] {
   const whole: LostRange[] = [];
   for (const range of [...ranges].sort((a, b) => Buffer.compare(a.key, b.key))) {

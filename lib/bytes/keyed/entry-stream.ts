@@ -37,7 +37,10 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
       .bytes(key)
       .bytes(new Uint8Array(map.headBytes));
 
-  /** Without a `ViewReader` the node waits for the disk, but it gets a turn after each time. */
+  /**
+   * Whether the disk has been read since the last call. Without a `ViewReader` each read blocks the node, so
+   * the stream pauses after it.
+   */
   const hasWaited = (): boolean => reads !== (reads = pool.pager?.reads);
 
   function* writeLeaf(): Chunks {
@@ -55,7 +58,8 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
       out.u32(keyBytes).u32(valueBytes);
       if (entry.valueSlab < 0) {
         entry.copyAll(out);
-        // A snapshot records where chunks end, and the leaves of equal maps end at different keys.
+        // Flush by size and not by leaf: a snapshot records where chunks end, and the leaves of equal maps
+        // end at different keys.
         if (out.position >= CHUNK_BYTES) yield* flush(out);
         continue;
       }

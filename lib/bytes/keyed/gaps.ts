@@ -3,13 +3,17 @@ import { damaged } from '../chunk-reader.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from './keyed-map.ts';
 
 /**
- * What a backup has in the place of lost data. These entries have their kind in the upper half of `keyBytes`. Leaving the
- * data out would break what parts rely on, such as a job that is in three maps, and a lost key would seem never to have been.
+ * The entries that a backup has in place of lost data. Their kind is in the upper half of `keyBytes`. Simply
+ * omitting the data would break invariants of the parts, such as that a job is in three maps, and a lost key
+ * would seem never to have existed.
  */
 export const Gap = {
-  /** Its value is `| bytes u32 |`, the length of the one that is lost. */
+  /** A lost value. The entry's value is `| bytes u32 |`, the length of the lost value. */
   value: 1,
-  /** The keys from this one on are lost, up to that in the value; to the end if that is empty. */
+  /**
+   * The keys from the entry's key up to the key in its value are lost; up to the end of the map if the value
+   * is empty.
+   */
   keys: 2,
   /** Ends a map with lost keys. Its value is `| bytes u64 |`, the size of the whole map. */
   end: 3,
@@ -18,7 +22,7 @@ export const Gap = {
 /** Far above the limit of any value. */
 const MAX_VALUE_BYTES = 1 << 30;
 
-/** Gives a map that is being filled in order a page that cannot be read, wherever the backup has a gap. */
+/** Inserts an unreadable page wherever the backup has a gap, while a map is being filled in key order. */
 export class Gaps {
   /** Whether the entry `Gap.end` is still to come. */
   isOpen = false;
@@ -59,7 +63,7 @@ export class Gaps {
     }
   }
 
-  /** Called before each entry that is there. */
+  /** Ends the pending range of lost keys. Called before each entry that is not lost. */
   close(): void {
     if (this.#last === null) return;
     const { memory, tree } = this.#map;

@@ -179,7 +179,7 @@ export class KeyedCursor {
     const key = bounds.of(before ?? NO_BYTES);
     const length = before === null ? 0 : before.length;
     let slab = this.#tree.root;
-    /** The same for the key at which this leaf begins. */
+    /** The inner page that has the key at which this leaf begins, and its index there. */
     let previous: Slab = -1;
     let previousIndex = 0;
     for (let height = this.#tree.height; height > 0; height--) {

@@ -108,7 +108,7 @@ export class KeyedEntry {
     try {
       this.#longValues.copyTo(out, this.#firstSlab(), this.valueBytes, this.#isScan);
     } catch (error) {
-      // Otherwise a repair must read all leaves to find out whose value that is.
+      // Records the key, or the repair would have to read all leaves to find out whose value the page holds.
       if (error instanceof UnreadablePage)
         error.page.key ??= copyOf(bytesOf(this.page, this.keyAt, this.headAt));
       throw error;

@@ -33,8 +33,9 @@ export class KeyedMemory {
   }
 
   /**
-   * Yields where the slabs of the view `viewId` are: `| table | viewId u32 | links |`. Its pages are stamped with the
-   * numbers of earlier views, so later ones must continue from there, or they would not cause copies.
+   * Yields where the slabs of the view `viewId` are: `| table | viewId u32 | links |`. The pages are stamped
+   * with the numbers of earlier views, so a restored store must number its views from `viewId` on. Otherwise
+   * opening a view would not make the tree copy a page before changing it.
    */
   *writePages(table: SlabTable, viewId: number): Generator<Uint8Array, void, undefined> {
     yield* table.chunks();

@@ -129,7 +129,7 @@ export class KeyedView {
     };
     this.maps = maps.map(({ count, bytes, headBytes, tree: { root, height } }) => {
       const tree: TreeRoot = { root, height, changes: 0 };
-      // Snapshots leave out empty maps, and their pages would never be freed.
+      // Snapshots leave out empty maps, so after a restore nothing would free this root page.
       if (count === 0) table?.omit(root);
       return {
         count,

@@ -32,8 +32,9 @@ const SPARSE_BYTES: number = Math.floor(ROOM_BYTES / 3);
 const JOINED_BYTES: number = Math.floor((ROOM_BYTES * 3) / 4);
 
 /**
- * Keys in random order are hardly ever in the leaf of the last search. After this many misses in a row, only one search
- * in this many looks there first. It is a prime, so that this is not always the same step of a repeated command.
+ * Keys in random order are hardly ever in the leaf of the last search. After this many misses in a row, only
+ * one search in this many tries that leaf first. The number is prime, so that the try does not always fall on
+ * the same step of a repeated command.
  */
 const MISSES = 7;
 
@@ -68,7 +69,10 @@ export class PageTree implements TreeRoot {
   readonly #at: number[] = [];
   /** The epoch in which the path was found; −1: it has changed. */
   #pathAt = -1;
-  /** Whether its pages could be changed then: no view referred to them, and they had no copy on disk. */
+  /**
+   * Whether the path's pages were writable in that epoch: no view referred to them, and they had no copy on
+   * disk.
+   */
   #isOwned = false;
   /** Index of the last search's key in the leaf. */
   #near = 0;
@@ -251,8 +255,8 @@ export class PageTree implements TreeRoot {
   }
 
   /**
-   * Moves as many entries as fit into the leaf for `key`, from the next one under the same parent. Returns the key at which
-   * that one begins now; null if it is gone, or if there is none.
+   * Moves as many entries as fit into the leaf for `key`, from the next leaf under the same parent. Returns
+   * the key at which that next leaf now begins; null if it has been emptied and removed, or if there is none.
    */
   fillLeaf(key: DataView): DataView | null {
     this.open(key, 0, key.byteLength);
@@ -294,7 +298,10 @@ export class PageTree implements TreeRoot {
     this.#addChild(this.height - 1, key, this.#newPage());
   }
 
-  /** Called when no entry is left. Frees the empty leaves that have stayed: a snapshot expects only the root. */
+  /**
+   * Called when no entry is left. Frees any remaining empty leaves, because a snapshot expects an empty map
+   * to have only its root.
+   */
   shed(): void {
     if (this.height === 0) return;
     const pool = this.#pool;
@@ -343,7 +350,7 @@ export class PageTree implements TreeRoot {
     const copy = pool.allocate(PAGE_BYTES);
     const page = pool.view(copy);
     copyPage(pool.view(slab), baseOf(pool, slab), page, baseOf(pool, copy));
-    // The survey of a vacuum knows only the original.
+    // A running vacuum has surveyed only the original page, and would not wipe the copy.
     if (pool.wiper !== null) wipePage(pool.bytesOf(copy, 0, PAGE_BYTES));
     setStamp(page, baseOf(pool, copy), this.#views.lastId);
     pool.deferFree(slab, stampOf(pool.view(slab), baseOf(pool, slab)));
@@ -410,8 +417,9 @@ export class PageTree implements TreeRoot {
   }
 
   /**
-   * Whether a bad page would inherit the keys of the path's leaf. That then stays although it is empty. Otherwise one lost page of
-   * running jobs would stand for all queues as soon as the other jobs have ended.
+   * Whether a bad page would inherit the key range of the path's leaf. The leaf is then kept although it is
+   * empty. Otherwise the range of one lost page of running jobs would grow to cover all queues as soon as the
+   * other jobs had ended.
    */
   #hasBadHeir(): boolean {
     const pool = this.#pool;
@@ -499,7 +507,8 @@ export class PageTree implements TreeRoot {
       usedBytes(pool.view(leftBefore), baseOf(pool, leftBefore)) +
       usedBytes(rightPage, rightBase) +
       (isInner ? CHILD_CELL_BYTES + keyBytes : 0);
-    // The path stays valid until here: the head of a queue is sparse beside a full neighbour for a third of its removals.
+    // The cached path stays valid if nothing is merged. That is common: for a third of its removals, the
+    // first leaf of a queue is sparse beside a full neighbour.
     if (bytes > JOINED_BYTES) {
       if (!isInner)
         this.#sparseBytes = Math.max(1, usedBytes(this.page, this.base) - (bytes - JOINED_BYTES) + 1);

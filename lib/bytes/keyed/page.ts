@@ -22,7 +22,7 @@ import { copyWords } from '../short-copy.ts';
  * Pages are parts of larger buffers, so each function takes the buffer and the page's offset in it.
  */
 export const PAGE_BYTES = 4096;
-/** Stamps stay at this number when views go beyond it. */
+/** Stamps saturate at this number when view numbers exceed it. */
 export const MAX_STAMP = 0xffff_ffff;
 const COUNT = 4;
 const HEAP = 6;
@@ -110,8 +110,8 @@ export function setChild(page: DataView, base: number, index: number, child: num
 }
 
 /**
- * Whether any `PAGE_BYTES` look like an inner page. True for all that are one, but also for an empty leaf, and for one whose tails
- * are all different and as long as a child's number.
+ * Whether `PAGE_BYTES` arbitrary bytes look like an inner page. True for every inner page, but also for an
+ * empty leaf, and for a leaf whose tails are all different and as long as a child's number.
  */
 export function mayBeInnerPage(page: DataView, base: number): boolean {
   const count = countOf(page, base);

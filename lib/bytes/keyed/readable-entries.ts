@@ -7,8 +7,8 @@ import { childAt, countOf, search } from './page.ts';
 import { baseOf, childIndex } from './page-tree.ts';
 
 /**
- * Yields a cursor at each entry from the key `first` on, and goes past bad pages of keys. Those differ from node to node, so no
- * command may use this.
+ * Yields a cursor at each entry from the key `first` on, and skips bad tree pages. Bad pages differ from node
+ * to node, so a command that used this would make the replicas diverge.
  */
 export function* readableEntries(
   map: KeyedMap,

@@ -32,14 +32,15 @@ class Draft {
   readonly bytes = new Uint8Array(PAGE_BYTES);
   readonly page = viewOf(this.bytes);
   readonly children: Draft[] = [];
-  /** By the index of their cells. Of a lost one, only the length is known. */
+  /** The long values, by the index of their cells. A lost value is represented by its length. */
   readonly longValues = new Map<number, Uint8Array | number>();
   /** The shortest key that separates it from the page before. */
   readonly from: Uint8Array;
 
   constructor(from: Uint8Array) {
     this.from = from;
-    // With the oldest stamp, it is copied before a change if any view is open: all may refer to the page it replaces.
+    // Any open view may refer to the page that this draft replaces. With the oldest stamp, the page is copied
+    // before a change.
     clearPage(this.page, 0, 0);
   }
 

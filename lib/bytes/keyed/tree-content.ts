@@ -75,7 +75,8 @@ export class TreeContent implements PoolContent {
     };
     try {
       let isWhole = true;
-      // Inner pages are few, and they name all leaves. Only values need a look into those.
+      // The first pass reads only the few inner pages, which locate all leaves. The leaves are read only to
+      // locate values.
       for (const lowest of [1, 0])
         for (const [owner, root] of roots.entries())
           for (const isRead of this.#walk(owner, root, lowest, visit)) {
@@ -169,7 +170,10 @@ export class TreeContent implements PoolContent {
     return `the keys from ${quoted(key)} ${before === null ? 'on' : `up to ${quoted(before)}`} in ${table}`;
   }
 
-  /** Visits all slabs below `root`, and reads the pages down to the height `lowest`. Yields false for each that it cannot. */
+  /**
+   * Visits all slabs below `root`, and reads the pages down to the height `lowest`. Yields false for each
+   * unreadable page.
+   */
   *#walk(
     owner: number,
     root: Branch,
@@ -262,7 +266,7 @@ export class TreeContent implements PoolContent {
     return slab;
   }
 
-  /** The map's own `entry` must stay where it is. */
+  /** Uses a new `KeyedEntry`, because the map's own `entry` must not move. */
   #entryOf(owner: number, key: Uint8Array): KeyedEntry | null {
     const { longValues, maps, pool } = this.#memory;
     const leaf = this.#descend(owner, key, 0);

@@ -10,7 +10,10 @@ const RUN_LEAVES = 16;
 export const MAX_PACKED_BYTES: number = RUN_LEAVES * PAGE_BYTES;
 /** A pass reads all leaves, so it is due only when this share of the store has become unused since the last. */
 const WORTH_SHARE = 1 / 64;
-/** Keys that arrive in random order leave this much unused, and would soon split packed leaves again. */
+/**
+ * Keys that arrive in random order leave this share unused. Packing that much is useless, because the leaves
+ * would soon split again.
+ */
 const USUAL_SHARE = 1 / 3;
 /** A cell's header and slot. */
 const ENTRY_BYTES = 8;
@@ -21,14 +24,15 @@ interface PackedMemory {
 }
 
 /**
- * Moves the entries of a store into fewer leaves, for a disk that is nearly full. Removals merge leaves only below a third,
- * so deleting every other key frees no page. No answer depends on the layout, and each node does this by itself.
+ * Moves the entries of a store into fewer leaves, for a disk that is nearly full. Removals merge leaves only
+ * when they are less than a third full, so deleting every other key frees no page. No answer depends on the
+ * layout, so each node packs independently.
  */
 export class TreePacker {
   readonly #memory: PackedMemory;
-  /** How much was unused after the last pass, or at any time since. */
+  /** The lowest amount of unused space since the end of the last pass. */
   #leastUnusedBytes: number | null = null;
-  /** The map that is being packed, or −1, and where that goes on. */
+  /** The index of the map that is being packed, or −1, and the key at which packing continues. */
   #owner = -1;
   #key: Uint8Array | null = null;
 
@@ -56,7 +60,7 @@ export class TreePacker {
     return maps.reduce((rest, { bytes, count }) => rest - bytes - ENTRY_BYTES * count, pool.slabBytes);
   }
 
-  /** Frees one of the next leaves if it can. Returns the key from which to go on; null at the end. */
+  /** Frees one of the next leaves if it can. Returns the key from which to continue; null at the end. */
   #packFrom(tree: PageTree, key: Uint8Array): Uint8Array | null {
     const { pool } = this.#memory;
     let branch = rootOf(tree);
@@ -90,7 +94,10 @@ function sizesIn(page: DataView): number[] {
   );
 }
 
-/** Fills `count` leaves from the one for `key` on. Returns a key of the last; null if a split of the parent came between. */
+/**
+ * Fills `count` leaves, beginning with the leaf for `key`. Returns a key of the last leaf; null if a split of
+ * the parent interfered.
+ */
 function fill(tree: PageTree, key: Uint8Array, count: number): Uint8Array | null {
   for (; count > 1; count--) {
     const next = tree.fillLeaf(viewOf(key));

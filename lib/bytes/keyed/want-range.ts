@@ -16,7 +16,9 @@ interface Ahead {
   readonly withValues: boolean;
 }
 
-/** Lets `reader` want the next slabs that a cursor will need, as far as the pages at hand tell. */
+/**
+ * Tells `reader` to fetch the next slabs that a cursor will need, as far as the pages at hand reveal them.
+ */
 export function wantRange(
   reader: LongReader,
   { pool, longValues }: { readonly pool: SlabPool; readonly longValues: LongValues },

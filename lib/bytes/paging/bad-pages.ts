@@ -8,16 +8,24 @@ import type { PagedPool } from './paged-pool.ts';
 import type { Slab } from './slab-sizes.ts';
 import { recogniseAcrossCopies } from '../../util/across-copies.ts';
 
-/** Each takes some hundred bytes. The search for more goes on when some have been repaired. */
+/**
+ * The most bad pages that are listed, since each takes a few hundred bytes. The search continues when some
+ * have been repaired.
+ */
 const MAX_PAGES = 1 << 16;
 const FEW_PAGES = 1 << 12;
-/** This share more is for pages that somebody has asked for. Those that the search has found may all lie below these. */
+/**
+ * The list may grow by this share for pages that a reader has needed. The pages that the search has found may
+ * all be hidden below those.
+ */
 const SPARE_SHARE = 1 / 8;
 const MAX_OBSTACLES = 256;
-/** A step of that search ends after so many slabs, or so many reads. */
+/** A step of the search for bad pages ends after this many slabs, or this many reads. */
 const STEP_SLABS = 1 << 16;
 const STEP_READS = 64;
-/** Most of them have been read ahead. Clients wait for each that has not. */
+/**
+ * A step also ends after this many reads that were not served by read-ahead, because clients wait for each.
+ */
 const STEP_WAITS = 2;
 
 /** A slab that is in use, and whose only copy on this node cannot be read. */
@@ -28,25 +36,29 @@ export interface BadPage {
   readonly slab: Slab;
   readonly bytes: number;
   readonly pool: PagedPool;
-  /** Whether its bytes were read and are wrong. An error of the disk, in contrast, may pass. */
+  /** Whether the page's bytes were read and are wrong. A read error, in contrast, may be transient. */
   isCorrupt: boolean;
   /** Why its last read has failed, if the reason is its file and not the disk. */
   absence: Absence | null;
   /** Whether its last read has failed because no file descriptor was free. */
   lackedDescriptor?: boolean;
-  /** The key whose value it is, if a lookup has told. */
+  /** The key whose value the page holds, if a lookup has revealed it. */
   key: Uint8Array | null;
-  /** Set when its value has gone to another map, until its repair has begun again. */
+  /** Set when the page's value has moved to another map, until its repair has restarted. */
   hasMoved?: boolean;
-  /** Set when no other node could supply it: says for people what it holds. Only then may a snapshot keep it as it is. */
+  /**
+   * Set when no other node could supply the page; `text` describes its content for messages. Only then may a
+   * snapshot keep it as it is.
+   */
   missing: { readonly text: string; readonly isLost: boolean } | null;
 }
 
 const gonePositions = new WeakMap<PageFile, Set<number>>();
 
 /**
- * Whether nothing can be won from a page's record any more. A disk that only fails to read may recover. Once true, it stays so
- * after a rewind, or the entries that have given up the record would fail again.
+ * Whether a page's record is permanently lost. A mere read error never counts, because the disk may recover.
+ * Once true, the result stays true after a rewind, or the entries that have given up the record would fail in
+ * the replay.
  */
 export function isGoneForGood({ file, isCorrupt, missing, position }: BadPage): boolean {
   if (file.number === 0) return true;
@@ -60,7 +72,10 @@ function absenceOf(files: PageFiles, address: Address, bytes: number): Absence |
   return files.device.absenceOf({ file, position: positionOf(address), length: RECORD_HEADER_BYTES + bytes });
 }
 
-/** Whether the file of a page is missing or may not be opened, so that an operator may yet bring it back. */
+/**
+ * Whether the file of a page is missing or may not be opened, so that an operator may yet make it available
+ * again.
+ */
 export function mayComeBack({ absence, isCorrupt }: BadPage): boolean {
   return !isCorrupt && (absence === 'missing' || absence === 'forbidden');
 }
@@ -80,7 +95,7 @@ export class UnreadablePage extends CordwoodError {
     else if (file.number === 0)
       super('DATA_LOST', 'It needs data that was already lost when its key was restored.');
     else super('LOG_DAMAGED', missing?.text ?? `Page file ${file.number} is damaged at byte ${position}.`);
-    // Loggers must not follow it into the pool.
+    // Not enumerable, so that loggers do not serialise the page and its whole pool.
     Object.defineProperty(this, 'page', { value: page });
   }
 }
@@ -110,7 +125,7 @@ export function unlessLost<T>(read: () => T): T | UnreadablePage {
 
 /** The bad pages of a node's present state. Once a file is known to be damaged, all of its slabs are checked. */
 export class BadPages {
-  /** The page that was last asked for in vain. A machine may have caught the error. */
+  /** The bad page that a read has last needed. It is recorded here because a machine may catch the error. */
   lastMissed: BadPage | null = null;
   /** Changes whenever a page is added or removed, or more is known about one. */
   changes = 0;
@@ -120,13 +135,16 @@ export class BadPages {
   lastFailed: Pick<BadPage, 'absence' | 'file'> | null = null;
   /** Whether the search waits, because the state is about to be replaced. */
   isPaused = false;
-  /** Whether it stops early for the same reason. A long list slows down a node that its peers may need. */
+  /**
+   * Whether the search stops at `FEW_PAGES`, because the state is about to be replaced. A long list slows
+   * down a node that its peers may need.
+   */
   listsFew = false;
   /** Tests lower it. */
   maxPages: number = MAX_PAGES;
   /**
-   * The last pages that commands have needed. They are listed however many there are, also after a rewind. With only the very
-   * last, two commands would take turns in meeting an unlisted page.
+   * The latest bad pages that commands have needed. They are listed even if the list is full, also after a
+   * rewind. If only the very last were kept, two commands could take turns in failing on an unlisted page.
    */
   readonly #obstacles = new Map<Address, Slab>();
   readonly #pools: ReadonlySet<PagedPool>;
@@ -142,7 +160,7 @@ export class BadPages {
     this.#pools = pools;
   }
 
-  /** Whether none is known or suspected, as nearly always. */
+  /** Whether no bad page is known or suspected, which is the normal case. */
   get isEmpty(): boolean {
     return this.#pages.size === 0 && !this.isSearching;
   }
@@ -170,7 +188,10 @@ export class BadPages {
     return this.isFull || this.#hasDropped;
   }
 
-  /** Makes room in a list that is too short. Nobody can reach these pages, and they must not keep others from being found. */
+  /**
+   * Removes pages that lie below other bad pages from a full list. They are unreachable, and must not keep
+   * others from being found.
+   */
   dropHidden(pages: readonly BadPage[]): void {
     this.#hasDropped ||= pages.length > 0;
     for (const { address, pool } of pages) if (!this.#obstacles.has(address)) this.forget(address, pool);
@@ -225,7 +246,7 @@ export class BadPages {
     this.changes++;
   }
 
-  /** Returns the result of `read`, and the last bad page that it has gone past. */
+  /** Returns the result of `read`, and the last bad page whose error `read` has caught. */
   watch<T>(read: () => T): [result: T, missed: BadPage | null] {
     this.lastMissed = null;
     return [read(), this.lastMissed];
@@ -243,7 +264,9 @@ export class BadPages {
     return isRead;
   }
 
-  /** Returns what `read` returns, unless it has caught the error of a bad page: then that is thrown after all. */
+  /**
+   * Returns the result of `read`. If `read` has caught the error of a bad page, throws that error instead.
+   */
   strictly<T>(read: () => T): T {
     const [result, missed] = this.watch(read);
     if (missed !== null) throw new UnreadablePage(missed);
@@ -254,7 +277,10 @@ export class BadPages {
     this.#unchecked.add(file);
   }
 
-  /** Like `check`, and the good slabs leave the file. The cleaner cannot do that, because it follows the headers. */
+  /**
+   * Like `check`, and also moves the good slabs out of the file. The cleaner cannot do that, because it
+   * relies on the record headers.
+   */
   empty(file: PageFile): void {
     this.#toEmpty.add(file);
     this.check(file);
@@ -271,7 +297,7 @@ export class BadPages {
     this.#search = null;
   }
 
-  /** Goes on with the search. Returns whether there is more to do at once. */
+  /** Continues the search. Returns whether there is more to do at once. */
   step(files: PageFiles): boolean {
     if (!this.isSearching || this.isFull || this.isPaused) return false;
     if (this.#search === null) {
@@ -305,7 +331,10 @@ export class BadPages {
     return page;
   }
 
-  /** Without room, a lost page makes way, so that whoever asks for this one gets an answer. The search finds either again. */
+  /**
+   * Adds a page to the list. If the list is full, a lost page is dropped, so that the reader of the new page
+   * gets an outcome. The search finds any omitted page again.
+   */
   #list(page: BadPage): void {
     const pages = this.#pages;
     if (pages.size >= (1 + SPARE_SHARE) * this.#limit && !this.isObstacle(page)) {
@@ -331,7 +360,10 @@ export class BadPages {
     }
   }
 
-  /** A read that fails takes several calls of the disk. Behind the end of a file, only a second copy is worth a look. */
+  /**
+   * Checks a slab that is only on disk. A failed read costs several system calls, so in a missing file, or
+   * beyond the end of a truncated file, only the second copy is tried.
+   */
   #probe(files: PageFiles, pool: PagedPool, slab: Slab, firstAbsent: Map<PageFile, BadPage>): void {
     const [address, bytes] = [pool.addressOf(slab), pool.bytes(slab)];
     const [file, position] = [files.fileOf(address), positionOf(address)];
@@ -347,7 +379,10 @@ export class BadPages {
     else if (this.#toEmpty.has(file)) pool.leaveFile(slab, content);
   }
 
-  /** It follows the tables and not the records, whose headers may be what is damaged. So it never reads garbage. */
+  /**
+   * Finds the bad pages in the `wanted` files. It follows the slab tables, because the record headers may be
+   * damaged, and so never reads garbage.
+   */
   *#searchIn(files: PageFiles, wanted: ReadonlySet<PageFile>): Generator<void, void, undefined> {
     const firstAbsent = new Map<PageFile, BadPage>();
     let reads = 0;
@@ -358,7 +393,8 @@ export class BadPages {
         if (address !== 0 && wanted.has(files.fileOf(address))) {
           const file = files.fileOf(address);
           const mustLeave = this.#toEmpty.has(file) || positionOf(address) >= file.syncedBytes;
-          // Its memory may be the last good copy, and must not be evicted unwritten. But a full disk cannot take the whole cache.
+          // The slab in memory may be the last good copy, so it is marked for writing. If disk space is
+          // short, that happens only if its record is bad, because the disk cannot take the whole cache.
           if (pool.isInMemory(slab) && (mustLeave || this.#room.isAmple)) pool.willChange(slab);
           else {
             if (!pool.isInMemory(slab)) this.#probe(files, pool, slab, firstAbsent);

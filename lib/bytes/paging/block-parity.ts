@@ -12,8 +12,9 @@ import {
 } from './page-record.ts';
 
 /*
- * A record holds up to hundreds of values. So each block of records ends with a parity record, from which a node corrects
- * flipped bits and a lost sector by itself (docs/internals/storage.md). No table names it.
+ * A record holds up to hundreds of values, so each block of records ends with a parity record, from which a
+ * node corrects flipped bits and a lost sector without a peer (docs/internals/storage.md). No slab table
+ * references the parity record.
  *
  * | header | row | checksum u32 … | zeros | blockBytes u32 | mark u32 | version u32 |
  *
@@ -25,14 +26,14 @@ import {
 const VERSION = 2;
 /** No pool has this number. */
 const PARITY_POOL = 0xffff_ffff;
-/** It comes last, where damage that begins in the block does not reach. */
+/** The footer comes last, where damage that begins in the block does not reach. */
 const FOOTER_BYTES = 12;
 const CELL_BYTES = 512;
 const CELL_WORDS = CELL_BYTES / 4;
 /** Any 4 KiB touch up to nine cells, which must be in different columns. */
 const COLUMNS = 9;
 const ROW_BYTES = COLUMNS * CELL_BYTES;
-/** More are no scattered bits, and each takes a millisecond to try. */
+/** More bad cells than this cannot be scattered bit flips, and each takes a millisecond to try. */
 const MAX_BAD_CELLS = 64;
 const SECTOR_BYTES = 4096;
 const PIECE_BYTES = 64 << 10;
@@ -71,7 +72,7 @@ export function blockBefore(memory: Uint8Array, end: number, file: NamedPageFile
   return isFooter ? readU32(memory, end - FOOTER_BYTES) : 0;
 }
 
-/** What has been made of a part of a file; without `bytes`, no parity was found for it. */
+/** The result of correcting a range of a file. `bytes` is null if no parity was found for that range. */
 interface Corrected {
   readonly file: NamedPageFile;
   readonly start: number;
@@ -84,13 +85,19 @@ export class Corrector {
   /** How many records it has corrected. */
   count = 0;
   readonly #device: PageDevice;
-  /** Records that parity has not corrected. Each attempt reads half a MiB and computes for long, and clients keep asking for them. */
+  /**
+   * The records that parity could not correct. Clients keep asking for them, and each attempt would read half
+   * a MiB and take long.
+   */
   readonly #hopeless = new WeakMap<NamedPageFile, Set<number>>();
-  /** A record is corrected at each read, until a snapshot has moved it. */
+  /**
+   * The records that `count` includes. A record is corrected at each read until a snapshot has moved it, but
+   * is counted once.
+   */
   readonly #counted = new WeakMap<NamedPageFile, Set<number>>();
-  /** All records of a ruined block would each read the whole of it. */
+  /** The last corrected block. Without it, each record of a ruined block would read the whole block again. */
   #last: Corrected | null = null;
-  /** Whether all reads for it have succeeded. */
+  /** Whether all reads for `#last` have succeeded. */
   #isLastSure = true;
 
   constructor(device: PageDevice) {
@@ -110,7 +117,7 @@ export class Corrector {
     if (block?.file !== file || position < block.start || position >= block.end) {
       const window = new Window(this.#device, file, position, isReadable ? PIECE_BYTES : SECTOR_BYTES);
       block = window.correctedBlock(file.writtenBytes);
-      // The fault has passed, and the file is not damaged.
+      // The read error was transient, and the file is not damaged.
       if (!isReadable && window.failures === 0) return null;
       isSure = window.failures === 0 && block.end <= file.writtenBytes;
     }
@@ -148,7 +155,10 @@ export class Corrector {
 
 /** The surroundings of a damaged record, with zeros for what cannot be read. */
 class Window {
-  /** A disk may take seconds for each. No parity covers two, so the second ends the reading. */
+  /**
+   * The number of failed reads. Each may take seconds, and parity cannot correct two, so the second ends the
+   * reading.
+   */
   failures = 0;
   readonly #device: PageDevice;
   readonly #file: NamedPageFile;
@@ -261,7 +271,8 @@ function correctBlock(memory: Uint8Array, bytes: number): void {
   };
   const isWhole = (cell: number): boolean => undo(cell, changesOf(cell));
   const isOneWord = (cell: number): boolean => changesOf(cell).some((change) => undo(cell, [change]));
-  // The same bit in two cells of a column cancels out in the row, and a lost sector hides it.
+  // The row cannot locate every flip: the same bit in two cells of a column cancels out, and a lost sector
+  // hides a flip.
   const isOneBit = (cell: number): boolean => {
     const start = count - (cell + 1) * CELL_WORDS;
     for (let at = Math.max(0, start); at < start + CELL_WORDS; at++)

@@ -31,11 +31,14 @@ export class Checkpoint {
   readonly files: PageFiles;
   readonly #pager: CheckpointPager;
   readonly #sync: SyncPages;
-  /** A snapshot has slots of its own, without gaps. Those in memory may be high although there are few files. */
+  /**
+   * The named files. A snapshot numbers its slots without gaps, because the slots in memory may be high
+   * although there are few files.
+   */
   readonly #named = new Map<PageFile, { readonly slot: number; readonly unpin: () => void }>();
   /** Those of them that may have something to sync. */
   readonly #unsynced = new Set<PageFile>();
-  /** The damaged files that are named although that is known. */
+  /** The files that are named although they are known to be damaged. */
   readonly #kept = new Set<PageFile>();
 
   constructor(pager: CheckpointPager, files: PageFiles, sync: SyncPages) {
@@ -80,16 +83,18 @@ export class Checkpoint {
     return page === undefined ? bad.isPartial && losesNothing : page.missing !== null || losesNothing;
   }
 
-  /** Names a damaged file for a record that `mayKeep` allows. That was durable before the damage. */
+  /** Names a damaged file for a record that `mayKeep` allows. Such a record was durable before the damage. */
   keep(file: PageFile): void {
-    // If it is named already, that was for other slabs, which may be bad, too.
+    // A file that is already named has other slabs in this snapshot, which may be bad too, so `finish` must
+    // still reject it.
     if (!this.#named.has(file)) this.#kept.add(file);
     this.name(file);
   }
 
   /**
    * Waits until the blocks that are full have been written, and syncs the files that have `syncBlocks` or more to sync.
-   * Call it between two chunks of the snapshot: one large sync at the end would make the log's own wait.
+   * Call it between two chunks of the snapshot, because one large sync at the end would delay the log's
+   * fsync.
    */
   async catchUp(syncBlocks: number): Promise<void> {
     const { blockBytes } = this.files.sizes;
@@ -107,7 +112,7 @@ export class Checkpoint {
 
   /** Makes all records durable that the tables have named, and resolves to their files. */
   async finish(): Promise<NamedPageFile[]> {
-    // It adds the parity of the last block, which the snapshot must include.
+    // The flush adds the parity of the last block, which the snapshot must include.
     this.#pager.flush();
     const ends = Array.from(this.#named.keys(), (file) => ({
       file,

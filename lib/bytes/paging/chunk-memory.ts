@@ -5,7 +5,10 @@ const MIB = 1 << 20;
 const SPARE_SHARE = 1 / 32;
 const MIN_SPARE_BYTES = 2 * MIB;
 const MAX_SPARE_BYTES = 8 * MIB;
-/** glibc maps an allocation above 32 MiB by itself, and unmaps it when it is freed. Smaller ones may stay with the process. */
+/**
+ * glibc gives an allocation above 32 MiB its own mapping, and unmaps it when it is freed. Smaller ones may
+ * stay with the process.
+ */
 const ARENA_BYTES = 33 * MIB;
 /** An arena is handed out in runs, each of which has chunks of one size. */
 const RUN_BYTES = MIB;
@@ -25,12 +28,12 @@ class Arena {
 }
 
 /**
- * The memory of a pager's chunks. That of released chunks is kept for new ones, since the garbage collector would free it
- * tens of megabytes late. In a program that needs memory back, most of a cache is in arenas: the allocator keeps small
- * buffers that are freed, and the program's heap cannot use those.
+ * The memory of a pager's chunks. The memory of released chunks is reused, because the garbage collector
+ * would free it only after tens of megabytes had piled up. In a program that needs memory back, most of the
+ * cache is in arenas: the allocator keeps small freed buffers, and the program's heap cannot use those.
  */
 export class ChunkMemory {
-  /** What is held, and in no chunk. */
+  /** The memory that is held, but belongs to no chunk. */
   idleBytes = 0;
   /** Gives a buffer back to the system at once. Without it, no arenas are used. */
   discard: ((buffer: ArrayBuffer) => void) | undefined;
@@ -116,7 +119,7 @@ export class ChunkMemory {
   }
 
   #keep(memory: Uint8Array): void {
-    // A pool may have brought it along.
+    // The chunk may not have been counted, if its pool allocated it before joining the pager.
     this.#looseBytes = Math.max(0, this.#looseBytes - memory.length);
     const limit = Math.min(Math.max(SPARE_SHARE * this.#budgetBytes, MIN_SPARE_BYTES), MAX_SPARE_BYTES);
     // Start afresh, or sizes that are no longer asked for would keep the others out.

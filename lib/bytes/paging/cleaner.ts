@@ -3,12 +3,18 @@ import { FileScan, type RecordVisitor } from './file-scan.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 import type { Slab } from './slab-sizes.ts';
 
-/** The share of the data from which garbage is cleaned, and the same on a disk that is nearly full. */
+/**
+ * The cleaner starts when garbage exceeds this share of the data. The second share applies on a nearly full
+ * disk.
+ */
 const GARBAGE_SHARE = 1 / 2;
 const GARBAGE_SHARE_WHEN_LOW = 1 / 10;
-/** Less than this share of a file is never worth copying the rest. */
+/** Even in an emergency, garbage below this share of a file is not worth copying the rest of the file. */
 const LEAST_SHARE = 1 / 128;
-/** Files grow with the data, so this many are small. Each start adds one, and without merging they would use up the slots. */
+/**
+ * Files grow with the data, so this many small files are normal. Beyond that they are merged: each start adds
+ * a file, and the slots would run out.
+ */
 const SMALL_FILES = 64;
 /** A block that cannot be read so many times in a row has a bad sector. A node tries once in an election timeout. */
 const MAX_FAILED_READS = 10;
@@ -84,7 +90,7 @@ export class Cleaner {
     for (const file of files.byNumber.values()) {
       if (file.use !== 'live' || file.isDamaged || !files.isComplete(file) || file.liveBytes > roomBytes)
         continue;
-      // A transfer keeps it, so its copy would only take more space.
+      // A snapshot transfer has pinned the file, so copying its records would only take more space.
       if (!isAmple && files.pinsOf(file.number) > 1) continue;
       if (file.number < files.firstKept) return file;
       const fill = file.liveBytes / (hasGarbage ? file.bytes - file.parityBytes : maxFileBytes);

@@ -1,9 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 
-/** Spare space, in low marks. */
+/** Spare space is ample from this multiple of `DiskRoom.markBytes` on. */
 export const AMPLE = 2;
-/** The copy of a file takes more than its records: parity, and the log meanwhile. */
+/**
+ * Copying a file needs more space than its records: for their parity, and for the log that grows meanwhile.
+ */
 export const MARGIN: number = 9 / 8;
 
 interface RoomPager {
@@ -32,7 +34,10 @@ export class DiskRoom {
     this.#pager = pager;
   }
 
-  /** What would be free after a snapshot. No space comes back without one, which must first write what is only in memory. */
+  /**
+   * The space that would be free after a snapshot. Space is reclaimed only after a snapshot, which must first
+   * write what is only in memory.
+   */
   get spareBytes(): number {
     let bytes = this.freeBytes - this.#pager.unsavedBytes - this.tableBytes;
     for (const { liveBytes } of this.moving) bytes -= liveBytes;
@@ -49,7 +54,10 @@ export class DiskRoom {
     return this.spareBytes >= AMPLE * this.markBytes;
   }
 
-  /** The last measurement, less what has been appended since. Deletions can use up a small disk between two. */
+  /**
+   * The last measurement, less what has been appended since. Even deletions can fill a small disk between two
+   * measurements.
+   */
   get freeBytes(): number {
     const { files } = this.#pager;
     const { freeBytes, writtenBytes } = this.#measured;

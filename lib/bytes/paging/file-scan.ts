@@ -21,7 +21,7 @@ export interface RecordVisitor<Owner> {
 /** Reads a complete file from its first record to its last, a block at a time. Damage ends the scan. */
 export class FileScan {
   readonly file: PageFile;
-  /** Whether the disk has not delivered the last block. That may pass: the scan is over only until this is reset. */
+  /** Whether the last read has failed. The error may be transient: resetting this flag resumes the scan. */
   isUnread = false;
   readonly #files: PageFiles;
   #position = 0;

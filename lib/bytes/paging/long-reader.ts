@@ -9,15 +9,19 @@ const FETCH_SLABS = 256;
 const FETCH_BYTES = 512 << 10;
 
 /**
- * Someone who reads many slabs, and waits for the disk in the node's place. It says which slabs it `want`s, gives way until
- * they are fetched, and finds them here when it is `Pager.reader` again. A slab that has moved meanwhile, or does not verify,
- * is read in the usual way, so no result depends on this.
+ * Base class for a reader of many slabs, which waits for the disk asynchronously so that the node does not
+ * block. The reader announces slabs with `want`, yields until they are fetched, and finds them here when it
+ * is `Pager.reader` again. A slab that has moved meanwhile, or does not verify, is read in the usual way, so
+ * no result depends on this.
  */
 export abstract class LongReader {
   /** Memory that the fetched slabs have taken so far. */
   fetchedBytes = 0;
   protected readonly files: PageFiles;
-  /** With their files, because the slot in an address is used again. Null bytes: wanted, or fetched in vain. */
+  /**
+   * Each record keeps its file, because the slot in an address may be reused. `bytes` is null if the record
+   * is only wanted, or its fetch has failed.
+   */
   readonly #records = new Map<Address, { readonly file: PageFile; bytes: Uint8Array | null }>();
   #wanted: WantedRecord[] = [];
   #wantedBytes = 0;
@@ -34,7 +38,7 @@ export abstract class LongReader {
     return positionOf(address) < file.writtenBytes && this.#records.get(address)?.file !== file;
   }
 
-  /** Returns false if the next fetch has enough to do. */
+  /** Adds a slab to the next fetch. Returns false once that fetch is full. */
   want(pool: PagedPool, slab: Slab): boolean {
     if (this.lacks(pool, slab)) {
       const [address, bytes] = [pool.addressOf(slab), pool.bytes(slab)];

@@ -28,7 +28,7 @@ export const COPY_BYTES = 4112;
 /** The most copies of one record that are tried. There are several only if earlier ones are bad. */
 export const MAX_COPIES = 4;
 
-/** What has a better claim to the disk than second copies. */
+/** The disk space that takes priority over second copies. */
 export interface SpaceNeeds {
   /** Size of all page files, and of what must still be written to them. */
   readonly pageBytes: number;

@@ -21,7 +21,7 @@ import {
 import { ReadAhead } from './read-ahead.ts';
 import type { Slab } from './slab-sizes.ts';
 
-/** Slots for what has been accepted, and for the cleaner, when the others are used up. */
+/** Slots that are reserved for writes that have already been accepted, and for the cleaner. */
 const RESERVED_SLOTS = 64;
 /** A file has at most this share of the data, so that the cleaner needs little space on a small disk. */
 const FILE_SHARE = 1 / 16;
@@ -50,7 +50,10 @@ export interface PageFile extends NamedPageFile {
   writtenBytes: number;
   syncedBytes: number;
   liveBytes: number;
-  /** Size of its parity records. They are no garbage, because a copy of the other records would need them again. */
+  /**
+   * Size of the file's parity records. They are not garbage, because a copy of the other records would need
+   * parity again.
+   */
   parityBytes: number;
   /** Whether the device has been asked to write to it. */
   exists: boolean;
@@ -58,7 +61,7 @@ export interface PageFile extends NamedPageFile {
   use: 'loading' | 'live' | 'retained';
   /** Further snapshots name it only for bad pages that cannot be replaced. Its other records can still be read. */
   isDamaged: boolean;
-  /** Whether the state has its slabs in this file from a snapshot, so that the log cannot bring them back. */
+  /** Whether the file's slabs came from a snapshot, so that a replay of the log cannot rebuild them. */
   isRestored: boolean;
 }
 
@@ -109,7 +112,10 @@ export class PageFiles {
   readonly ages: RecordAges = new RecordAges();
   /** Oldest first. */
   readonly byNumber: Map<number, PageFile> = new Map();
-  /** No file, but the slot 0. It has the slabs that a backup or a repair lacked, so that they stay lost, and fail as they did before. */
+  /**
+   * The pseudo-file in slot 0. It holds the slabs that a backup or a repair lacked, so that they stay lost
+   * and reading them fails as before.
+   */
   readonly void: PageFile = {
     ...{
       number: 0,
@@ -123,7 +129,7 @@ export class PageFiles {
     },
     ...{ exists: false, use: 'loading', isDamaged: true, isRestored: true },
   };
-  /** The last address among them. Each restore of a snapshot gives them the same addresses. */
+  /** The highest address in `void`. Each restore of a snapshot gives the lost slabs the same addresses. */
   voids = 0;
   readonly #events: PageFileEvents;
   readonly #bySlot: (PageFile | undefined)[] = [this.void];
@@ -131,7 +137,7 @@ export class PageFiles {
   /** By number. The files need not be known otherwise: a snapshot may have been received and never installed. */
   readonly #pins = new Map<number, number>();
   #lastNumber: number;
-  /** That of all files that are not retained. */
+  /** Size of the parity records of all files that are not retained. */
   #parityBytes = 0;
   /** The file and the block that records are appended to. */
   #current: PageFile | null = null;
@@ -253,17 +259,20 @@ export class PageFiles {
     let record = this.readAhead.read(file.number, position, length, file.writtenBytes);
     if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
     const copy = this.corrector.copyAt(file, position, bytes);
-    // The bad sector may have been elsewhere in a larger read, and what was read ahead may be from a passing fault.
+    // Read the record again, alone: the bad sector may have been elsewhere in the larger read, or the fault
+    // may have been transient.
     record = this.device.read(file.number, position, length, insists && copy === null);
     this.wasReadWhole = record.length === length;
     if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
     if (copy !== null) {
-      // A read that fails may be a passing fault. If it is not, the scrubber reports the file.
+      // A failed read may be transient, so it does not mark the file. If it persists, the scrubber reports
+      // the file.
       if (this.wasReadWhole) this.markDamaged(file, position);
       if (file.isDamaged) this.corrector.note(file, position);
       return copy;
     }
-    // If a descriptor came free now, the parity would seem to correct a record that is intact.
+    // Without a descriptor, parity is not tried: if one became free now, the parity would seem to correct an
+    // intact record.
     if (this.sizes.hasParity !== true || this.device.lackedDescriptor) return null;
     // Parity follows its records, so it is absent with them.
     if (!this.wasReadWhole && this.device.absenceOf({ file: file.number, position, length }) !== null)

@@ -22,12 +22,12 @@ const UNITS_PER_SLOT = 2 ** POSITION_BITS;
 export const SLOTS: number = 2 ** 19;
 /** The slots whose addresses have 32 bits. Before `MANY_FILES_LEVEL`, a snapshot has no others. */
 export const NARROW_SLOTS: number = 2 ** (32 - POSITION_BITS);
-/** What the upper bits of an address count. */
+/** One unit of an address's upper bits, which are stored separately from the lower 32. */
 export const BANK: number = 2 ** 32;
 
 /** A page file as a snapshot names it. */
 export interface NamedPageFile {
-  /** Its name on this node. No two files ever have the same while the node runs. */
+  /** The file's name on this node. A number is never reused while the node runs. */
   readonly number: number;
   /** What the addresses in the snapshot call it. */
   readonly slot: number;

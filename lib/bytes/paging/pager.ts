@@ -28,7 +28,10 @@ const STEPS_WHILE_STUCK = 64;
 const QUEUED_BLOCKS = 8;
 /** How far the cache may exceed its budget, so that commands that make room still run when the disk is full. */
 const OVERDRAFT_BYTES = 16 * MIB;
-/** Data of this many small files is worth a snapshot by reference. Less is quickly copied, and then needs no thread. */
+/**
+ * A snapshot by reference pays off from this many minimal files of data on. Less data is quickly copied, and
+ * then needs no page thread.
+ */
 const FILES_WORTH_NAMING = 16;
 /** The share of the cache that is filled in the background after a snapshot has been opened. */
 const WARM_SHARE = 0.9;
@@ -66,7 +69,10 @@ export class Pager {
   failure: Error | null = null;
   /** Set with the `failure` if that is a bad page, and the disk still works. Restoring a snapshot clears both. */
   lost: BadPage | null = null;
-  /** Whether the state may be in the middle of a change. Otherwise a bad page fails only whoever has asked for it. */
+  /**
+   * Whether the state may be in the middle of a change. If it is not, a bad page fails only its reader, and
+   * not the whole state.
+   */
   isChanging = true;
   readonly room: DiskRoom = new DiskRoom(this);
   /** Called with the number of a damaged file. The next snapshot by reference moves its good slabs to another. */
@@ -85,7 +91,7 @@ export class Pager {
   loading: ReadonlyMap<number, PageFile> | null = null;
   /** @internal Collects the slabs that are asked for during `prefetch`. */
   prefetching: Prefetch | null = null;
-  /** Set while a reader runs that waits for the disk by itself. */
+  /** Set while a `LongReader` runs, which waits for the disk asynchronously. */
   reader: LongReader | null = null;
   #cleaner: Cleaner | null = null;
   #files: PageFiles | null = null;
@@ -194,7 +200,7 @@ export class Pager {
     return this.#files !== null && (this.#files.isFull || this.#files.isExhausted);
   }
 
-  /** Whether space is on its way back without a snapshot. */
+  /** Whether disk space is being reclaimed, without the need for a snapshot. */
   get isCleaning(): boolean {
     const files = this.#files;
     if (files === null || files.isFull || this.loading !== null || this.failure !== null) return false;
@@ -237,7 +243,8 @@ export class Pager {
   /**
    * Evicts what exceeds the budget.
    *
-   * @throws the `failure`. A machine may have caught it when it arose, and gone on as if the command were invalid
+   * @throws the `failure`. A machine may have caught it when it arose, and continued as if the command were
+   * invalid
    */
   maintain(): void {
     if (this.failure !== null) throw this.failure;
@@ -475,7 +482,8 @@ export class Pager {
     } catch (error) {
       throw this.#fail(error);
     }
-    // Each turn asks the machine for its next timer. If that needs this page, each would cause another.
+    // Only a new bad page wakes the node. Each turn asks the machine for its next timer, so a timer on a bad
+    // page would otherwise make the loop spin.
     if (page !== known) this.onWork();
     if (!isChanging) throw new UnreadablePage(page);
     this.lost = page;
@@ -502,7 +510,10 @@ export class Pager {
     return this.#cacheBytes - this.#cacheLimitBytes();
   }
 
-  /** A snapshot by reference needs little memory, and the changed pages that it replaces may be just what does not fit. */
+  /**
+   * Whether eviction must not write, because a snapshot by reference is being restored on a nearly full disk.
+   * The restore needs little memory, and the changed pages that it replaces may not fit on the disk.
+   */
   get #sparesDisk(): boolean {
     return this.loading !== null && this.loading.size > 0 && this.room.level !== 'ample';
   }
@@ -530,12 +541,12 @@ export class Pager {
 
   #vacateArenas(files: PageFiles): void {
     const target = this.#cacheBytes - MAX_EVICTED_BYTES;
-    // It never waits for the disk, and goes on when a write has ended.
+    // This never waits for the disk: `work` calls it again when a write has ended.
     const mayWrite = (): boolean =>
       !files.isFull && files.queuedBytes < QUEUED_BLOCKS * files.sizes.blockBytes;
     for (const [chunk, pool] of this.#chunks) {
       if (this.#cacheBytes <= target || this.room.level === 'full' || !mayWrite()) break;
-      // One that is in use gets a second chance at first.
+      // A loop, because `evict` first gives a recently used chunk a second chance.
       while (this.memory.isInTheWay(chunk.memory) && this.#chunks.has(chunk)) pool.evict(chunk, true);
     }
     this.memory.discardEmpty();
@@ -572,7 +583,7 @@ export class Pager {
   }
 
   #fail(error: unknown): Error {
-    // A disk that fails cannot take a peer's snapshot.
+    // A disk failure replaces the error of a bad page, because no repair can succeed on a failed disk.
     if (this.failure !== null && error !== this.failure && this.lost !== null)
       this.lost = this.failure = null;
     this.failure ??= error as Error;

@@ -24,8 +24,9 @@ export type Copied =
     };
 
 /**
- * The owner of a pool's slabs, as far as a repair needs it. Slabs differ from node to node, so one node says in terms of
- * keys what a bad page held, another copies that out of its own slabs, and the first makes a new page of it.
+ * The owner of a pool's slabs, as far as a repair needs it. Slabs differ from node to node, so the damaged
+ * node describes a bad page in terms of keys, a peer copies that content out of its own slabs, and the
+ * damaged node builds a new page from it.
  */
 export interface PoolContent {
   /** Equal for two pools of the same part if their places mean the same. */
@@ -35,9 +36,9 @@ export interface PoolContent {
   /** Returns the place of a page if that takes only a few reads, and otherwise null. */
   find(page: BadPage): Place | null;
   /**
-   * Looks for the places that these slabs have at the first step, until it has all. With `sweeps`, it goes through
-   * everything, and frees the slabs to which only a page that was replaced referred. Returns false if bad pages have
-   * hidden a part.
+   * Finds the places that the `wanted` slabs have at the first step, and stops when it has found them all.
+   * With `sweeps`, it visits everything, and frees the slabs to which only a replaced page referred. Returns
+   * false if bad pages have hidden a part of the pool.
    */
   search(
     wanted: ReadonlySet<Slab>,
@@ -54,7 +55,7 @@ export interface PoolContent {
   partsOf?(place: Place): { readonly slab: Slab; readonly place: Place }[];
   /** For an owner without keys: how a discard names a place. */
   rangeOf?(place: Place): Pick<ContentRange, 'owner' | 'key' | 'before'>;
-  /** Returns words for people. */
+  /** Describes the content of a place, for messages. */
   describe(place: Place): string;
 }
 

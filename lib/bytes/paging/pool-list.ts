@@ -9,7 +9,10 @@ export class PoolList {
   readonly #byNumber = new Map<number, PagedPool[]>();
   #last = 0;
 
-  /** After a rewind, the old state and the new one have the same records, for as long as views of the old one are open. */
+  /**
+   * Returns the pools that use a record. After a rewind, the old and the new state share records while views
+   * of the old state are open.
+   */
   readonly ownersOf = (number: number, slab: Slab, address: Address): PagedPool[] | undefined => {
     const owners = this.#byNumber.get(number)?.filter((pool) => pool.isAt(slab, address));
     return owners?.length === 0 ? undefined : owners;

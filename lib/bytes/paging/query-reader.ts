@@ -2,11 +2,14 @@ import { LongReader, type ReaderGuide } from './long-reader.ts';
 import type { PagedPool } from './paged-pool.ts';
 import type { Slab } from './slab-sizes.ts';
 
-/** At first, a query may wait this long, and in any case for so many reads: a get needs a few, and a scan is known early. */
+/**
+ * Before its first interruption, a query may block on the disk for `PATIENCE_MS`, and in any case for these
+ * numbers of reads. A lookup needs a few reads, whereas a scan is recognised early.
+ */
 const PATIENCE_MS = 2;
 const LOOKUP_READS = 6;
 const SCAN_READS = 2;
-/** The same where reads take no time that can be measured. */
+/** The most reads before the first interruption, for disks whose reads take no measurable time. */
 const MAX_READS = 256;
 
 /** Thrown through a query, whose answer is then discarded. */
@@ -43,7 +46,7 @@ export class QueryReader extends LongReader {
       if (this.run === 'first') throw new Interruption();
       this.want(pool, slab);
       this.#guide?.wantNext(this, slab);
-      // The eviction after the query may remove files.
+      // Fetch now, because the eviction after the query may remove files.
       this.fetching = this.fetch();
     }
     throw new Interruption();

@@ -4,16 +4,22 @@ import type { PagedPool } from './paged-pool.ts';
 import type { Slab } from './slab-sizes.ts';
 import { recogniseAcrossCopies } from '../../util/across-copies.ts';
 
-/** Slabs that were fetched and then found in memory are never taken. More than this many are dropped. */
+/**
+ * A slab that was fetched and then found in memory is never consumed. Above this many fetched records, all
+ * are dropped.
+ */
 const MAX_RECORDS = 4096;
 /** An empty chunk lets the reader of a view give way. */
 export const PAUSE: Uint8Array = new Uint8Array(0);
 
-/** Reads a view once from start to end, as a backup does. It waits for repairs, and passes over what no node has. */
+/**
+ * Reads a view once from start to end, as a backup does. It waits for repairs, and skips the pages that no
+ * node has.
+ */
 export class ViewReader extends LongReader {
   /** Set while it waits for the repair of a page. Whoever drives the reader clears it after a pause. */
   obstacle: UnreadablePage | null = null;
-  /** What has been passed over, in words for people. */
+  /** Descriptions of the skipped pages, for messages. */
   readonly lost: string[] = [];
   /** Which bad pages it passes over. Each kind includes those before it. */
   givesUp: 'lost' | 'corrupt' | 'unreadable' = 'lost';
@@ -63,7 +69,8 @@ export function* scanSlab(
       return pool.bytesOf(slab, 0, Infinity, true);
     } catch (error) {
       if (!(error instanceof UnreadablePage) || !(reader instanceof ViewReader)) throw error;
-      // Otherwise a command has failed, and the node is about to rewind.
+      // The error may be about another page, if a command has failed on that page and the node is about to
+      // rewind.
       const page: BadPage | null = error.page.pool === pool && error.page.slab === slab ? error.page : null;
       const current = page && reader.current(page);
       if (current !== null && reader.passesOver(current)) {

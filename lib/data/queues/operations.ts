@@ -77,13 +77,19 @@ const AS_FAILED = [
   integer('failedTries', { max: MAX_TRIES, since }),
   text('reason', { min: 0, max: MAX_REASON_BYTES, since }),
 ].map((field) => optional(field));
-/** For the same: a schedule has added the job for this time; it was retried while another job had its key. */
+/**
+ * For `cordwood restore`: the time for which a schedule added the job, and whether it was retried while
+ * another job had its key.
+ */
 const AS_BEFORE = [integer('dueMs', { max: 2 ** 43, since }), flag('waitsForKey', { since })].map((field) =>
   optional(field),
 );
-/** For the same: ids continue as in a restored cluster, because the namespace may have given higher ones before a drop. */
+/**
+ * For `cordwood restore`: job IDs skip ahead as in a restored cluster, because the namespace may have issued
+ * higher IDs before a drop.
+ */
 const skipsIds = optional(flag('skipsIds', { since }));
-/** For the same: the identity and history of the job. See `OriginalJob`. */
+/** For `cordwood restore`: the identity and history of the job. See `OriginalJob`. */
 const original = optional(data('original', { names: 'none', since: QueueLevel.originals }));
 const ofRuns = (field: string, help: string): Field =>
   optional(flag(field, { since: QueueLevel.runs, help }));
@@ -103,10 +109,13 @@ const progress = value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progr
 const longer = lease('new lease duration, measured from now; default: the previous duration');
 const ofGroup = optional({ ...group, since, help: 'only this group' });
 const queuePage = [flag('more'), list('queues', [text('name'), ...counts, ...queueDetails])];
-/** The APIs differ in what they answer about a worker's job. */
+/** How HTTP and the line protocol answer a worker's report about its job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 
-/** A condition on a job reveals its state. `info` includes only the condition on the size of the queue. */
+/**
+ * A condition on a job reveals the job's state, so it needs a permission that names one of these operations.
+ * The permission for `info` includes only the condition on the queue's size.
+ */
 const expectedId = {
   ...id,
   needsAbove: [
@@ -535,7 +544,8 @@ export const Queues: Operations<
       takes: [name, ...QUEUE_SETTINGS],
       run: async (set, fields, send) => {
         const settings = QUEUE_SETTINGS.map((setting) => fields[setting.name] ?? null);
-        // A repeat with an idempotency key must have the same bytes, however many settings its client knows.
+        // Trailing unset settings are omitted: a retry with an idempotency key must have the same bytes,
+        // however many settings its client knows.
         while (settings.length > FIRST_SETTINGS && settings.at(-1) === null) settings.pop();
         return send(set, { name: fields['name'], settings });
       },

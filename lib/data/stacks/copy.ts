@@ -26,11 +26,12 @@ export const copy: DataCopy = {
   names: (source) => namesIn(source, Stacks.list),
   *steps(source, name, { as, onGap }) {
     yield { body: encoded(Stacks.create, { name: as }), items: 0 };
-    // A stack can be read only from its top, so it is turned over first.
+    // A stack can be read only from its top, so it is first reversed into a temporary stack of the source.
     const turned = randomUUID();
     let left = runOn(source, Stacks.size, { name })!['size'] as number;
     const turn = (): void => {
-      // A pop that meets a gap takes the values above it along.
+      // With gaps, values are popped singly: a `popMany` that reaches a gap would also lose the readable
+      // values above the gap.
       for (const values of popAll(source, name, source.hasGaps ? 1 : AT_ONCE)) {
         runOn(source, Stacks.pushMany, { name: turned, values });
         left -= arrayLength(values, 0, values.length);
@@ -65,8 +66,9 @@ function* popAll(source: CopySource, name: string, count: number): Generator<Uin
 function deletionOf([op, given, count, , countsRemoved]: Elements): Deletion | null {
   const name = String(given);
   if (op === StackOp.trim) {
-    // A worker has finished a value, which is no more a mistake than a pop. Each has another name, so even as routine
-    // deletions they would push the user's own trims out of the list.
+    // This trim is a worker's acknowledgement, which is as harmless as a pop, so it is not listed as a
+    // deletion. Each has a different stack name, so even as routine deletions they would push the user's own
+    // trims out of the list.
     if (count === 1 && countsRemoved === true && parseTakenName(name) !== null) return null;
     const whyFinal = 'values cannot be put back below the top of a stack';
     return {

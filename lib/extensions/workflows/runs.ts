@@ -23,7 +23,7 @@ import { checkName, checkSize, checkWorkflowName, MAX_EVENT_BYTES, MAX_VALUE_BYT
 import type { RunFailure, RunState, RunSummary } from './types.ts';
 import { shownRecord } from './shown-record.ts';
 
-/* Carries out the operations of the table, for HTTP, RESP and the commands. */
+/* Implements the workflow operations for HTTP, RESP and the command line. */
 
 /** A page ends with the item that brings its values to this size. */
 const MAX_PAGE_BYTES = 1 << 20;
@@ -36,7 +36,10 @@ interface Request {
   readonly command: TransactionOptions;
 }
 
-/** Transactions share their bookkeeping by these. */
+/**
+ * `client.partCalls` creates a new object each time. One is kept per client, because `RunStore` caches its
+ * transaction runner by that object.
+ */
 const callsByClient = new WeakMap<Client, PinningCalls>();
 
 function callsOf(client: Client): PinningCalls {
@@ -80,7 +83,10 @@ function asMalformed<T>(read: () => T): T {
   }
 }
 
-/** Workers decode it, so one that cannot be decoded is refused here. */
+/**
+ * Decodes the request's value. A value that cannot be decoded is refused here, because it would otherwise
+ * fail in the workers.
+ */
 function valueIn({ value }: Fields, what: string, maxBytes: number): unknown {
   if (!(value instanceof Uint8Array)) return undefined;
   checkSize(what, value, maxBytes);
@@ -106,8 +112,8 @@ function limitIn({ limit = Infinity }: Fields): number {
 const padded = (number: number): string => String(number).padStart(16, '0');
 
 /**
- * Returns a page of the entries of a run that have a prefix, in another order than that of their keys. It goes through all
- * of them, and keeps only what the page shows.
+ * Returns a page of a run's entries under a prefix, sorted by the cursor from `rowOf` and not by key. It
+ * scans all of those entries, and keeps only the rows of the page in memory.
  */
 async function sortedPage<Value>(
   { store, id, fields, query }: Request,
@@ -151,7 +157,7 @@ export const RUNS: Readonly<Record<string, Run>> = {
     const input = valueIn(fields, 'the input of a run', MAX_VALUE_BYTES);
     return startRun(
       store,
-      // The objects become garbage at once, and not only after the commit.
+      // The input is encoded now, so that its decoded objects can be garbage-collected before the commit.
       typeof input === 'object' && input !== null ? new Encoded(encodeValue(input)) : input,
       { id, group, priority, reuseId },
       command,

@@ -15,7 +15,10 @@ import { offerOfImage, offerOfRemains } from '../repair/offer-copies.ts';
 import { rewriteLog } from '../repair/rewrite-log.ts';
 import type { EngineOptions, LogEngine } from './log-engine.ts';
 
-/** What other nodes supply stays in memory until the log is complete. A leader can replace more than this. */
+/**
+ * Fetched entries stay in memory until the log is complete. If more than this is lost, only a leader can
+ * replace the log.
+ */
 const MAX_FETCHED_BYTES = 256 << 20;
 
 export interface MenderDeps extends Pick<EngineOptions, 'owner' | 'random'> {
@@ -44,7 +47,7 @@ export class LogMender {
     this.#remains = remains;
   }
 
-  /** Drops what was read of the damaged log, if that has been replaced. */
+  /** Releases what was read of the damaged log, once that log has been replaced. */
   release(): void {
     if (this.#deps.engine.damage === null) this.#remains = this.#assembly = null;
   }
@@ -84,7 +87,7 @@ export class LogMender {
       if (remains.copies.add(copyOfOffer(copy, from))) this.#fetchedBytes += copy.record.length;
     if (this.#fetchedBytes > MAX_FETCHED_BYTES) return this.#refuse(progress, 'too much of the log is lost');
     const last = end === undefined ? remains.ending : laterOf(remains.ending, end);
-    // An entry must not be in a log before its term is.
+    // An entry must not be stored before its term is in the hard state.
     if ((end === undefined && !remains.ending.isExact) || last.term > engine.hardState.term) return progress;
     if (this.#assembly === null || last.index !== this.#end?.index || last.term !== this.#end.term)
       this.#assembly = new LogAssembly(remains.copies, base, (this.#end = last));

@@ -22,14 +22,17 @@ function checksumOf(line: string): string {
   return crc32(line).toString(16).padStart(8, '0');
 }
 
-/** Replaces such a file as `replaceSmallFile` does, and gives it a parity file. */
+/** Replaces a file from `encodeCheckedLine` as `replaceSmallFile` does, and writes its parity file. */
 export function writeCheckedFile(disk: Disk, directory: string, name: string, content: Uint8Array): void {
   removeParity(disk, `${directory}/${name}`);
   replaceSmallFile(disk, directory, name, content);
   writeParity(disk, `${directory}/${name}`);
 }
 
-/** Reads such a file, with the help of its parity if it is damaged. If that is not enough, it is read as it is. */
+/**
+ * Reads a checked file, using its parity if it is damaged. If the parity cannot repair it, returns the
+ * damaged bytes.
+ */
 export function readCheckedFile(disk: Disk, path: string): Uint8Array {
   const bytes = readIfWhole(disk, path) ?? mend(disk, path)?.bytes;
   return bytes ?? readSmallFile(disk, path, MAX_BYTES);
@@ -81,8 +84,8 @@ function mend(disk: Disk, path: string): { file: MendedFile; bytes: Uint8Array }
 }
 
 /**
- * Whether a damaged file ends with quite another checksum than the rebuilt one. Then the parity is that of its predecessor,
- * beside a file that was stored without parity.
+ * Whether a damaged file's checksum differs from that of the rebuilt file in more than two digits. The parity
+ * then belongs to an earlier version of the file, whose successor was stored without parity.
  */
 function isOther(damaged: Uint8Array, rebuilt: Uint8Array): boolean {
   const [own, other] = [damaged, rebuilt].map(

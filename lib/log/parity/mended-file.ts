@@ -19,17 +19,20 @@ const MAX_PLACES = 8;
 const PLACE_GAP_BYTES = 8;
 
 /**
- * A damaged file as its parity says that it was. The rebuilt blocks are in memory, so a directory can be read without
- * changing it. Some damage may remain: the caller checks the file's own checksums.
+ * A damaged file, as reconstructed from its parity. The rebuilt blocks are in memory, so a directory can be
+ * read without being changed. Some damage may remain: the caller checks the file's own checksums.
  */
 export class MendedFile {
   readonly fileBytes: number;
   readonly #disk: Disk;
   readonly #path: string;
-  /** By their position in the file. */
+  /** The rebuilt blocks, by their position in the file. */
   readonly #blocks = new Map<number, Uint8Array>();
 
-  /** Reads all of the file, which is open as `fd`. Returns null if it has no parity, or that changes nothing. */
+  /**
+   * Reads the whole file, which is open as `fd`. Returns null if it has no parity, or if the parity changes
+   * nothing.
+   */
   static of(disk: Disk, path: string, fd: number): MendedFile | null {
     if (!disk.exists(path + PARITY_SUFFIX)) return null;
     const layout = layoutOf(disk, path, fd);
@@ -71,7 +74,8 @@ export class MendedFile {
   }
 
   #mend(fd: number, parity: number, { start, bytes, recordAt, recordBytes, parityAt }: Stripe): void {
-    // The record's own checksum is ignored: damage in one part of it leaves the others of use.
+    // The record's own checksum is ignored, because damage in one part of the record leaves the other parts
+    // usable.
     const record = new Uint8Array(recordBytes);
     readAround(this.#disk, parity, record, recordAt);
     const errors = record.subarray(parityAt);
@@ -86,12 +90,14 @@ export class MendedFile {
         const [offset, block] = [rowAt + at, content.subarray(at, at + BLOCK_BYTES)];
         if (crc32(block) !== readU32(record, blockCrcAt(offset)))
           suspects.push({ offset, block: copyOf(block, 0, block.length) });
-        // It held zeros, and must be written all the same.
+        // An unreadable or missing block that matches its checksum held only zeros. It must still be
+        // rewritten.
         else if (unread.has(start + offset) || offset + block.length > endBytes)
           this.#blocks.set(start + offset, copyOf(block, 0, block.length));
       }
     }
-    // Each block that is mended leaves fewer errors to explain for the others.
+    // Repeat while there is progress: each repaired block leaves fewer errors to explain for the other
+    // blocks.
     for (let before = Infinity; suspects.length < before;) {
       before = suspects.length;
       for (let i = suspects.length - 1; i >= 0; i--) {
@@ -106,8 +112,9 @@ export class MendedFile {
 }
 
 /**
- * `errors` is the XOR of the errors of all blocks that share their parity with `block`, and of that parity. Finds those
- * which give `block` its checksum, and takes them out of both. Returns false if there are none.
+ * `errors` is the XOR of the errors of all blocks that share their parity with `block`, and of that parity.
+ * Finds the subset of the errors that restores the checksum of `block`, and removes it from both `block` and
+ * `errors`. Returns false if there is no such subset.
  */
 function correct(block: Uint8Array, errors: Uint8Array, crc: number): boolean {
   const places = placesIn(errors);

@@ -22,9 +22,15 @@ export const BLOCK_BYTES = 4096;
 export const ROW_BYTES: number = 1 << 20;
 const ROWS = 16;
 const MAX_COPIED_BYTES = 64 << 20;
-/** The log's next sync would wait for more that has piled up. */
+/**
+ * Parity is synced after this many bytes, because the log's next fsync would have to wait for any larger
+ * backlog.
+ */
 const SYNC_BYTES = 4 << 20;
-/** Parity is written only if the disk has this many times its size free: the log needs the last space more. */
+/**
+ * Parity is written only if the disk has this many times its size free, because the log has priority for the
+ * remaining space.
+ */
 const SPARE_FACTOR = 4;
 const HEADER_BYTES = 24;
 const TAIL_BYTES = 256;
@@ -73,8 +79,9 @@ export function xorInto(target: Uint8Array, bytes: Uint8Array): void {
 }
 
 /**
- * Writes the parity of a file that is whole. Returns why it could not, or null. Never throws: the file counts without it.
- * `verify` is called once there is space, and throws if the file is no longer whole.
+ * Writes the parity of an undamaged file. Returns null, or the reason for a failure. Never throws, because
+ * the file is valid without parity. `verify` is called once there is space, and throws if the file has been
+ * damaged meanwhile.
  */
 export function writeParity(disk: Disk, path: string, verify?: () => unknown): string | null {
   const temporary = `${path}${PARITY_SUFFIX}.tmp`;
@@ -106,7 +113,7 @@ export function writeParity(disk: Disk, path: string, verify?: () => unknown): s
   }
 }
 
-/** Call this before a file is replaced. With the parity of its predecessor, a repair would bring that back. */
+/** Call this before a file is replaced. With the old parity, a repair would restore the old content. */
 export function removeParity(disk: Disk, path: string): void {
   if (disk.exists(path + PARITY_SUFFIX)) disk.unlink(path + PARITY_SUFFIX);
 }
@@ -147,7 +154,10 @@ export function* checkParity(disk: Disk, path: string): Generator<boolean, void>
   }
 }
 
-/** Returns the layout of the parity of `path`, which is open as `fd`. Without a header that verifies, their sizes tell. */
+/**
+ * Returns the layout of the parity of `path`, which is open as `fd`. If the header is damaged, the layout is
+ * inferred from the sizes of the two files.
+ */
 export function layoutOf(disk: Disk, path: string, fd: number): Layout {
   const stored = attempt(() => layoutIn(readParity(disk, path, 0, HEADER_BYTES)));
   const fileBytes = disk.size(fd);
@@ -159,7 +169,10 @@ export function reinstate(disk: Disk, path: string): void {
   if (!disk.exists(path) && disk.exists(path + PARITY_SUFFIX)) disk.close(disk.open(path, 'create'));
 }
 
-/** Returns a file of a single row, whose parity is a copy; null if that does not verify. Changes nothing. */
+/**
+ * Returns the content of a file of at most one row from its parity, which is a plain copy; null if the parity
+ * does not verify. Changes nothing.
+ */
 export function copyInParity(disk: Disk, path: string): Uint8Array | null {
   if (!disk.exists(path + PARITY_SUFFIX) || hasDamagedParity(disk, path)) return null;
   const layout = layoutIn(readParity(disk, path, 0, HEADER_BYTES))!;

@@ -6,8 +6,9 @@ import { type Disk, readAt, withFile, writeFully } from '../disk/disk.ts';
 import { decodeCheckedLine, encodeCheckedLine } from '../parity/checked-file.ts';
 
 /**
- * How far a log had come, recorded in a place that may be copied or mounted apart from it. The mark of a node's log is in
- * `pages/`, and also says whose page files these are. That of its journal is in the data directory.
+ * Records how far a log had advanced, in a directory that may be copied or mounted separately from that log.
+ * The mark of a node's log is in `pages/`, and also identifies the owner of the page files. The mark of its
+ * journal is in the data directory.
  */
 export interface AgeMark {
   /** See `ownerOf`. */
@@ -38,7 +39,7 @@ export function readAgeMark(disk: Disk, path: string): AgeMark | null {
   return typeof found === 'string' ? null : found;
 }
 
-/** Returns a text if the disk cannot read the file. */
+/** Returns an error message if the disk cannot read the file, and null if the file is missing or damaged. */
 function read(disk: Disk, path: string): AgeMark | string | null {
   if (!disk.exists(path)) return null;
   try {
@@ -50,7 +51,10 @@ function read(disk: Disk, path: string): AgeMark | string | null {
   }
 }
 
-/** It is not synced, because appends would wait for that. What a power cut leaves is older, and so still true. */
+/**
+ * The mark is not synced, because appends would wait for that. A power cut leaves an older mark, which is
+ * still true.
+ */
 export function writeAgeMark(disk: Disk, path: string, { owner, term, index }: AgeMark): void {
   const bytes = Buffer.alloc(BYTES, '\n');
   bytes.set(encodeCheckedLine({ format: FORMAT, owner, term, index }));

@@ -125,7 +125,10 @@ class LogReplay {
     };
   }
 
-  /** These invariants hold for any content of the files, damaged or not. Callers delete and overwrite files by the result. */
+  /**
+   * These invariants hold for any content of the files, damaged or not. Callers rely on the result to delete
+   * and overwrite files.
+   */
   #assertConsistent(obsolete: readonly string[]): void {
     const { lastIndex, prevIndex, segments } = this.#image;
     const located = segments.reduce((sum, { count }) => sum + count, 0);
@@ -300,9 +303,9 @@ class LogReplay {
  *
  * This loses nothing. A segment records the entry after which it begins, and no earlier segment has a live entry beyond
  * that. It begins with the hard state, terms never go back, and its header holds the number of its first block. So the
- * only thing an earlier segment can add is entries that the snapshot covers. Without this function, one bit of rot in
- * such entries kept a single-node cluster from starting, and an operator who recovered a cluster lost everything after
- * them.
+ * only thing an earlier segment can add is entries that the snapshot covers. Without this function, one
+ * flipped bit in such entries would keep a single-node cluster from starting, and a recovery of the cluster
+ * would lose everything after them.
  */
 export function recoverFromSnapshot(
   disk: Disk,
@@ -316,7 +319,8 @@ export function recoverFromSnapshot(
   const rest = from === undefined ? null : recoverLog(disk, directory, owner, from);
   // A log that ends before the snapshot, or has another entry there, does not contain the entries after it.
   if (rest === null || !followsOn(rest.image, snapshot)) return null;
-  // Later segments know every term that earlier ones do. If these do not, they do not belong to this log.
+  // Terms never decrease, so later segments with a lower term than the earlier segments do not belong to this
+  // log.
   if (rest.hardState.term < damaged.hardState.term) return null;
   return { ...rest, covered: rest.damage === null ? damaged.damage : null };
 }

@@ -13,17 +13,20 @@ import { isLossOfVotes, MISSING, VOTE_FILE, type VoteFile } from './vote-file.ts
 export interface FoundFiles {
   readonly path: string;
   readonly snapshots: RecoveredSnapshots;
-  /** A text if the file cannot be read. */
+  /** An error message if the vote file cannot be read. */
   readonly votes: VoteFile | string;
   readonly isJournal: boolean;
   readonly mark: AgeMark | null;
-  /** See `LogRemains.lastSeen`: a damaged log has come further than its readable beginning. */
+  /** See `LogRemains.lastSeen`: a damaged log may reach further than its readable beginning. */
   readonly lastSeen?: EntryId | undefined;
 }
 
 const PUT_BACK = 'Put back the files that belong together, and start the node again';
 
-/** Checks that the other files have come as far as their mark says. Without `log`, null is certain, and damage is not. */
+/**
+ * Checks that the other files have advanced as far as the age mark says. Without `log`, a null result is
+ * final, but reported damage must be checked again with the log.
+ */
 export function checkAge(
   { isJournal, lastSeen, mark, path, snapshots, votes }: FoundFiles,
   log?: Pick<RecoveredLog, 'hardState' | 'image'>,
@@ -47,7 +50,10 @@ export function checkAge(
   return { file, offset: 0, reason };
 }
 
-/** Whether no other node can have this one's data. `peers` are those that it began with, or has met. */
+/**
+ * Whether no other node can have this node's data. `peers` are the nodes that it was started with, or has
+ * met.
+ */
 export function hasNoPeers(peers: readonly NodeId[], { snapshots }: FoundFiles, log: RecoveredLog): boolean {
   const [inLog, meta] = [log.configs.at(-1), snapshots.latest?.meta];
   const config = inLog !== undefined && inLog.index > (meta?.configIndex ?? 0) ? inLog.config : meta?.config;
@@ -55,8 +61,9 @@ export function hasNoPeers(peers: readonly NodeId[], { snapshots }: FoundFiles, 
 }
 
 /**
- * Returns why a node without peers must not start; null if it may. A member goes on after the same signs, because the others
- * supply what it lacks. `absentPages` describes page files that are missing or cut short, and have not been given up.
+ * Returns why a node without peers must not start; null if it may. A node with peers starts despite the same
+ * signs, because they supply what it lacks. `absentPages` describes page files that are missing or truncated,
+ * and have not been given up.
  */
 export function whyNotAlone(found: FoundFiles, log: RecoveredLog, absentPages: string | null): string | null {
   const { path, snapshots, votes } = found;

@@ -89,8 +89,8 @@ const MAX_REASON_BYTES: number = COPY_BYTES - HEADER_BYTES;
  * durable before that write is acknowledged: so as long as it verifies, it is at least as new as anything the node has
  * acted on.
  *
- * It also records that the node is in quarantine. Otherwise, after a crash halfway through healing, a node would start
- * with only a part of its log.
+ * It also records that the node is in quarantine. Otherwise, after a crash halfway through the repair, a node
+ * would start with only a part of its log.
  */
 export class VoteFile {
   readonly #disk: Disk;
@@ -102,7 +102,7 @@ export class VoteFile {
   readonly note: ReachNote | null;
   /** The entry that was last noted as committed; null if there is none. */
   committed: EntryId | null = null;
-  /** Whether neither copy verified as it was. */
+  /** Whether both copies failed verification, so that a flipped bit had to be corrected. */
   isCorrected = false;
   /** The last block that has been noted. */
   #reach: number;
@@ -220,7 +220,10 @@ export class VoteFile {
     }
   }
 
-  /** Records that an entry is committed. It is not synced: what a power cut leaves is older, and so still true. */
+  /**
+   * Records that an entry is committed. The record is not synced: a power cut leaves an older record, which
+   * is still true.
+   */
   noteCommitted(entry: EntryId): void {
     const b = new Uint8Array(COMMIT_BYTES);
     writeU32(b, 4, this.#owner);
@@ -242,8 +245,8 @@ export class VoteFile {
   }
 
   /**
-   * Returns what is wrong with the copies on disk; null if nothing is. `disk` is not the log's own, which may wait for
-   * a free file descriptor, so that votes and appends would have to wait too.
+   * Returns what is wrong with the copies on disk; null if nothing is. `disk` must not be the log's own
+   * `Disk`, which may wait for a free file descriptor and so delay votes and appends.
    */
   check(disk: Disk): string | null {
     const whole = readCopies(disk, this.path, this.#owner).filter(
@@ -252,7 +255,7 @@ export class VoteFile {
     return whole === 2 ? null : `${2 - whole} of its two copies do not verify any more`;
   }
 
-  /** Whether the file of this name is the one that is written to. For `disk`, see `check`. */
+  /** Whether the file at `path` is still the file that this object writes to. For `disk`, see `check`. */
   isInPlace(disk: Disk): boolean {
     const bytes = withFile(disk, disk.open(this.path, 'read'), (fd) =>
       readAt(disk, fd, 0, REACH_OFFSET + REACH_BYTES),
@@ -263,13 +266,14 @@ export class VoteFile {
     return [0, COPY_DISTANCE].some(isCurrent) && readU64(bytes, REACH_OFFSET + 16) >= this.#reach;
   }
 
-  /** Replaces whatever has the file's name. */
+  /** Replaces the file at `path` with the current state. */
   rewrite(end: LogEnd, lastBlock: number): void {
     const bytes = new Uint8Array(REACH_OFFSET + COPY_BYTES);
     encode(bytes, this.#state, this.#generation, this.#owner);
     bytes.copyWithin(COPY_DISTANCE, 0, COPY_BYTES);
     replaceSmallFile(this.#disk, posix.dirname(this.path), VOTE_FILE, bytes);
-    // If this file is deleted too, writes go to the old one until the next check. Without a descriptor, they would end the log.
+    // The new file is opened before the old one is closed. If it has been deleted too, writes then go to the
+    // old file until the next check, instead of failing and stopping the log.
     const fd = this.#disk.open(this.path, 'write');
     this.close();
     this.#fd = fd;
@@ -345,7 +349,9 @@ function encode(b: Uint8Array, state: VoteState, generation: number, owner: numb
   writeU32(b, 4, crc32(b.subarray(8, HEADER_BYTES + reason.length)));
 }
 
-/** Allows for one flipped bit. Other damage passes for that in one of a million cases at most. */
+/**
+ * Decodes a copy with one flipped bit. Other damage is mistaken for that in at most one of a million cases.
+ */
 function decodeCorrected(b: Uint8Array, owner: number): Copy | null {
   return correctHeader(b, 0, COPY_BYTES, () => decode(b, owner) !== null) < 0 ? null : decode(b, owner);
 }
@@ -377,7 +383,7 @@ export class NodeState {
   #hardState: HardState;
   #quarantine: string | null = null;
   #votes: VoteFile | null = null;
-  /** Set while a file that cannot be used is still in its place. */
+  /** Set while an unusable vote file has not been replaced yet. */
   #replaceFile: (() => void) | null = null;
 
   constructor(hardState: HardState) {

@@ -24,7 +24,10 @@ export interface FoundRecord {
   readonly isWhole: boolean;
 }
 
-/** A block whose headers verify, or (null) the bytes between two of them, with whatever looks like a record there. */
+/**
+ * A block whose headers verify or, if `header` is null, the bytes between two such blocks, with whatever
+ * looks like a record there.
+ */
 export interface SegmentPart {
   readonly header: BlockHeader | null;
   readonly offset: number;
@@ -34,7 +37,7 @@ export interface SegmentPart {
 /** What is needed to verify the blocks of a segment. */
 export type SegmentKey = Pick<SegmentHeader, 'nonce' | 'firstBlock'>;
 
-/** How many places that look like a given block are examined. Clients may have chosen the bytes. */
+/** The most candidates for a block that are examined. Clients can store values that look like blocks. */
 const MAX_LOOKALIKES = 16;
 const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
@@ -43,7 +46,10 @@ const SECTOR_BYTES = 512;
 export class DamagedSegment {
   /** Positions of the bytes that were corrected. */
   readonly corrected: number[] = [];
-  /** Where a torn write begins that may as well be a durable block with a flipped bit; -1 if there is none. */
+  /**
+   * The offset of a block that is either a torn write or a durable block with a flipped bit; -1 if there is
+   * none.
+   */
   doubtfulAt = -1;
   /** The last block that is gone although a later one was begun, which proves that it was durable; 0 if there is none. */
   lostBlock = 0;
@@ -95,7 +101,9 @@ export class DamagedSegment {
     }
   }
 
-  /** Whether one bit is all that is wrong with a record, and no sector that a torn write has left out explains it. */
+  /**
+   * Whether a single flipped bit explains a damaged record, and a sector of zeros from a torn write does not.
+   */
   #mayHaveFlipped(at: number, end: number): boolean {
     const bytes = this.#bytes;
     const changed = correctBody(
@@ -121,7 +129,10 @@ export class DamagedSegment {
     );
   }
 
-  /** The same if it is only known that the blocks come after `lastBlock`. More than one misdirected page must verify. */
+  /**
+   * Like `nonceOf`, if it is only known that the blocks come after `lastBlock`. A second block must verify at
+   * least a page later, so that one misdirected page is not mistaken for the log.
+   */
   guessKey(lastBlock: number): SegmentKey | null {
     const bytes = this.#bytes;
     return this.#findKey(
@@ -149,7 +160,8 @@ export class DamagedSegment {
         !this.#sumRecords(at, null)
       )
         return false;
-      // The nonce will make any header verify, also a damaged one.
+      // The nonce is computed to make this header verify, even if it is damaged, so the header needs an
+      // independent check.
       if (!this.#endsAsItSays(at)) return false;
       const syndrome = this.#checksum.digest(key.nonce.fill(0), bytes, at) ^ blockCrc(bytes, at);
       writeU32(key.nonce, 4, changeOf(syndrome, BLOCK_HEADER_BYTES + RECORD_HEADER_BYTES * count));

@@ -14,11 +14,11 @@ export interface RecordSource {
 export interface EntryCopy extends EntryId {
   /** The term of the entry before it; 0 if it is not known. */
   readonly prevTerm: Term;
-  /** Tells the disks apart. */
+  /** Identifies the disk that has this copy: 0 for this node's own disk. */
   readonly witness: number;
   /**
-   * Whether the checksum of a block covers its header. Otherwise it only looks like a record: it may be a part of a client's
-   * value, or a sector that was meant for another file.
+   * Whether a block's checksum covers the record's header. Otherwise the bytes only look like a record: they
+   * may be part of a client's value, or a sector that was meant for another file.
    */
   readonly isProven: boolean;
   readonly isWhole: boolean;
@@ -42,7 +42,9 @@ export function bytesOfCopy({ source, offset, size }: EntryCopy): Uint8Array {
   return source?.read(offset, size) ?? new Uint8Array(0);
 }
 
-/** Returns a copy in memory. A record that is not the named one counts as absent. */
+/**
+ * Turns an offered copy into a copy in memory. A record whose header names another entry counts as absent.
+ */
 export function copyOfOffer({ record, ...entry }: OfferedCopy, witness: number): EntryCopy {
   const header = readRecordHeader(record, 0);
   const isIt = header?.index === entry.index && header.term === entry.term;
@@ -65,9 +67,12 @@ export function copyOfOffer({ record, ...entry }: OfferedCopy, witness: number):
  * so it does not matter who has a copy, or whether it is committed, or has been replaced there.
  */
 export class EntryCopies {
-  /** From this entry on, no other copies will come. What is only likely to be right then counts, too. */
+  /**
+   * From this entry on, no further copies can be expected, so copies that are only probably right are
+   * accepted too.
+   */
   lastResortFrom: Index = Infinity;
-  /** Set if an operator is shown all that is in doubt, so that more of it may count. */
+  /** Set if every doubtful entry is shown to an operator, so that more doubtful copies may be accepted. */
   isForOperator = false;
   readonly #byIndex = new Map<Index, EntryCopy[]>();
   /** The lowest index of each term that a block proves. */
@@ -94,7 +99,10 @@ export class EntryCopies {
     return this.#byIndex.get(index) ?? [];
   }
 
-  /** Those of them that can be believed. Two disks may agree on a record inside a value, so that is a last resort. */
+  /**
+   * The credible copies with this index. Two disks may agree on a false record inside a client's value, so
+   * mere agreement is a last resort.
+   */
   credibleAt(index: Index): EntryCopy[] {
     const all = this.at(index);
     const isLastResort = index >= this.lastResortFrom;

@@ -4,8 +4,9 @@ import { LOG_DIRECTORY } from '../directory-layout.ts';
 import type { LogDamage, LogSlice, LogStore } from '../log-store.ts';
 
 /**
- * Goes on after a read from entry `from` on has failed with `error`: resolves to that one entry, if `fetchEntry` has it.
- * Otherwise it reports the damage in the log of the directory `path`, and rejects with the error.
+ * Called after a read from the entry `from` on has failed with `error`. Resolves to that single entry if
+ * `fetchEntry` can supply it. Otherwise it reports damage in the log of the directory `path`, and rejects
+ * with the error.
  */
 export async function fetchUnread(
   error: unknown,

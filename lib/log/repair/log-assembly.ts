@@ -4,20 +4,23 @@ import { type EntryCopies, type EntryCopy, nameOnly } from './entry-copies.ts';
 
 /** The most entries that are asked for at once. */
 export const MAX_WANTED_ENTRIES = 1024;
-/** So much of what the snapshot covers is kept, as far as it is whole: other nodes may need it. */
+/**
+ * Up to this many bytes of undamaged entries are kept although the snapshot covers them, because other nodes
+ * may need them.
+ */
 const KEPT_BYTES = 64 << 20;
 
 /**
- * Puts a log together from its last entry backwards. That direction is what makes it safe. An entry determines all before
- * it, so the result is the very log that ended there. Counter-example for going forwards: the lost blocks have replaced
- * entries before them, and a peer that has missed this continues the old ones.
+ * Assembles a log from its last entry backwards. An entry determines all entries before it, so the result is
+ * exactly the log that ended there. Going forwards would be unsafe: the lost blocks may have replaced earlier
+ * entries, and a peer that missed this would supply the continuation of the replaced entries.
  */
 export class LogAssembly {
   /** The entries so far, the last one first. */
   readonly #entries: EntryCopy[] = [];
   readonly #copies: EntryCopies;
   readonly #base: EntryId;
-  /** The entry before those. Its term is 0 unless it is the last. */
+  /** The entry before `#entries`, which is needed next. Its term is 0 unless it is the log's last entry. */
   #next: EntryId;
 
   /** `base` is the last entry of the snapshot. */
@@ -40,8 +43,9 @@ export class LogAssembly {
   }
 
   /**
-   * Goes on although the entry that is needed next is missing. If only its term is not known, it takes the likeliest entry with
-   * that index, which the lost blocks may have replaced. It then returns true.
+   * Continues past the next entry, which is missing. If only the entry's term is unknown, takes the likeliest
+   * entry with that index and returns true. That is a guess, because the lost blocks may have replaced the
+   * entry.
    */
   skip(): boolean {
     const { index, term } = this.#resolved();
@@ -59,7 +63,7 @@ export class LogAssembly {
     if (index < base.index || (term !== 0 && term !== base.term)) return { prev: base, entries: [] };
     let [prev, count] = [base, this.#entries.length];
     this.#next = base;
-    // What the snapshot has is not worth a guess.
+    // Doubtful copies are not accepted for entries that the snapshot covers.
     this.#copies.lastResortFrom = Math.max(this.#copies.lastResortFrom, base.index + 1);
     for (let bytes = 0; bytes < KEPT_BYTES && prev.index > 0 && this.#takeNext(); count++) {
       const before = this.#resolved();
@@ -74,7 +78,8 @@ export class LogAssembly {
     const after = this.#entries.at(-1);
     const { index, term } = this.#next;
     if (term !== 0 || after === undefined) return this.#next;
-    // No term begins with a batch. That is not enough to overrule a snapshot.
+    // No term begins with a batch, so the entry before a batch has the same term. That inference must not
+    // overrule the snapshot.
     const likely = after.isBatch && index > this.#base.index ? after.term : 0;
     return { index, term: this.#copies.termBefore(after) || likely };
   }
@@ -90,7 +95,7 @@ export class LogAssembly {
     this.#next = { index: copy.index - 1, term: 0 };
   }
 
-  /** Returns where the entries without a whole copy begin that end with `last`. */
+  /** Returns the first index of the run of entries that ends at `last` and has no whole copies. */
   #gapFrom(last: Index, maxEntries: number): Index {
     const lowest = Math.max(this.#base.index + 1, last - maxEntries + 1);
     let first = last;

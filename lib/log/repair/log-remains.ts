@@ -25,13 +25,13 @@ import { type SegmentHead, SegmentFiles } from './segment-files.ts';
 export interface RemainsOptions {
   readonly directory: string;
   readonly owner: number;
-  /** A text if the vote file cannot be read. */
+  /** An error message if the vote file cannot be read. */
   readonly votes: VoteFile | string;
-  /** Little of the log before the latest one is read. */
+  /** Reading starts shortly before the latest snapshot. */
   readonly snapshots: Pick<RecoveredSnapshots, 'unreadable'> & {
     readonly latest: { readonly meta: EntryId } | null;
   };
-  /** Where the entries are collected, and under which name. */
+  /** The collection that receives the entries, and the `witness` that identifies this disk in it. */
   readonly copies?: EntryCopies;
   readonly witness?: number;
 }
@@ -53,16 +53,19 @@ export class LogRemains {
   #runs: TermRun[] = [];
   /** The last block that verifies, and where the log ended with it. */
   #last = { block: 0, index: 0 };
-  /** The first of the blocks that lead up to it without a gap. */
+  /** The first block of the unbroken run of blocks that ends with `#last.block`. */
   #wholeFrom = 0;
   /** The last block that is known to have been durable. */
   #durable: number;
-  /** Whether nothing suggests that there was more after the last block, or less. */
+  /** False if the disk could not read a page after the last block, which may have held further blocks. */
   #isEndSure = true;
   #doubtfulEnd: LogDamage | null = null;
   readonly #members = new Set<NodeId>();
   readonly #retired = new Set<NodeId>();
-  /** Whether the last segment has blocks after the noted one that only a computed nonce verifies. */
+  /**
+   * Whether the last segment has blocks beyond the vote file's recorded end that verify only with a guessed
+   * nonce.
+   */
   #goesBeyondNote = false;
   #isUnderstood = true;
 
@@ -89,7 +92,7 @@ export class LogRemains {
     this.lastBlock = Math.max(block, this.#durable);
     this.lastSeen =
       note !== null && note.lastBlock > block ? { index: note.index, term: note.term } : { index, term };
-    // A snapshot that was installed may have been the end.
+    // The log may have ended with the installation of a snapshot that is now unreadable.
     const lacksSnapshot = (snapshots.unreadable[0]?.index ?? 0) > this.lastSeen.index;
     const nodes = { members: [...this.#members], retired: [...this.#retired] };
     if (!this.#isUnderstood || votes === null || lacksSnapshot || this.#goesBeyondNote) this.ending = null;
@@ -97,7 +100,8 @@ export class LogRemains {
       const isExact = votes.state.isClosed === true;
       this.ending = { index: note.index, term: note.term, isExact, isSeen, ...nodes };
     } else if (block >= this.#durable && (term !== 0 || index === 0)) {
-      // An older note means a power cut. More than a torn write may be missing then.
+      // A note that is older than the last block indicates a power cut, after which more than a torn write
+      // may be missing.
       this.ending = {
         index,
         term,
@@ -137,7 +141,8 @@ export class LogRemains {
       // If earlier segments are gone, the blocks of this one may begin anywhere before that block.
       const firstBlock = Math.max(this.#last.block + 1, lastBlock - Math.floor(bytes.length / 32));
       const guessed = nonce === null && until === Infinity ? segment.guessKey(this.#last.block) : null;
-      // Nothing ties such blocks to this log: they may be inside a value. But they may be its end, too.
+      // Nothing ties blocks with a guessed key to this log: they may be inside a client's value. But they may
+      // also be the log's end.
       this.#goesBeyondNote =
         guessed !== null && segment.guessKey(Math.max(this.#last.block, this.#durable)) !== null;
       key = nonce !== null ? { nonce, firstBlock } : this.copies.isForOperator ? guessed : null;
@@ -155,7 +160,8 @@ export class LogRemains {
         readUpTo = part.offset + part.header.bytes;
       }
     }
-    // The later block may be a torn write, and the note may be old. The log did not end before the gap for all that.
+    // A gap before a later block proves that the log did not end before the gap, even if that later block is
+    // a torn write and the vote file's note is old.
     this.#durable = Math.max(this.#durable, segment.lostBlock);
     this.#isEndSure = unreadableAt < readUpTo;
     const reason = 'the last block is a torn write, or has a flipped bit';
@@ -195,7 +201,10 @@ export class LogRemains {
     for (const id of config?.retired ?? []) this.#retired.add(id);
   }
 
-  /** A file that was used before still has its old entries, all of which are at or below `prevIndex`. */
+  /**
+   * Adds the records outside verified blocks. A recycled file still has its old entries, which are all at or
+   * below `prevIndex`, and are skipped.
+   */
   #addStrays({ records }: SegmentPart, bytes: Uint8Array, source: RecordSource, prevIndex: Index): void {
     for (const [i, record] of records.entries()) {
       const index = recordIndex(bytes, record.at);

@@ -34,7 +34,10 @@ export function offerOfImage(disk: Disk, image: LogImage, range: EntryRange): Of
   });
 }
 
-/** The same for a damaged log. Copies of other nodes are left out, or they would count as a second witness. */
+/**
+ * Like `offerOfImage`, for a damaged log. Copies from other nodes are omitted, or they would count as a
+ * second witness.
+ */
 export function offerOfRemains(copies: EntryCopies, range: EntryRange): OfferedCopy[] {
   return offer(range, (index) =>
     copies
@@ -48,7 +51,8 @@ export function offerOfRemains(copies: EntryCopies, range: EntryRange): OfferedC
 function offer({ first, last }: EntryRange, heldAt: (index: Index) => readonly Held[]): OfferedCopy[] {
   const offered: OfferedCopy[] = [];
   const lowest = Math.max(first, last - MAX_WANTED_ENTRIES + 1);
-  // Of the entry after the range, only the term before it is wanted.
+  // The entry after the range is offered without its record, because its `prevTerm` gives the term of the
+  // entry `last`.
   for (let at = last + 1, bytes = 0; at >= lowest && bytes < OFFER_BYTES; at--) {
     for (const held of heldAt(at)) {
       const { index, term, prevTerm, isProven, size } = held;

@@ -31,8 +31,9 @@ interface Chain {
  * entry 9         command 5, after 4      refused, because 4 has not run
  * entry 10        command 6, after 5      refused, because 5 has not run
  * ```
- * The log does not say whether command 5 ran. If no lower number follows, it loses its predecessor. If one does, the client
- * has rewound, and 5 must not shut that number out: it waits for its own next copy, or runs unordered if there is none.
+ * The log does not say whether command 5 ran. If no lower number follows, command 5 is rewritten to need no
+ * predecessor. If a lower number follows, the client has resent its commands, and 5 must not make that number
+ * stale: 5 then waits for its own next copy, or runs unordered if there is none.
  */
 export class OrderBridge {
   readonly #chains = new Map<number, Chain>();
@@ -90,7 +91,8 @@ function advance(chain: Chain, seq: number, window: number, distance: number): n
     distance = window + 1;
   }
   chain.last = seq;
-  // The first frame after the loss may have been a stale copy, so its own run does not prove that the chain is whole.
+  // The first frame after the loss may have been a stale copy, so the fact that it ran does not prove that
+  // the chain is whole.
   if (seq - window > chain.brokenAt) chain.brokenAt = 0;
   return distance;
 }

@@ -31,8 +31,8 @@ export interface NewLog {
 }
 
 /**
- * Replaces the log in `directory` with one segment that resets it. So the old files count until one rename, and every
- * version can read the result. If this throws, either log may be the one that counts.
+ * Replaces the log in `directory` with one segment that resets it. The old files therefore stay valid until a
+ * single rename, and every version can read the result. If this throws, either log may be the valid one.
  *
  * @throws CordwoodError `LOG_DAMAGED` if the log is too long, or a copy no longer verifies; the disk's errors
  */
@@ -75,7 +75,10 @@ export function removeUnfinishedLog(disk: Disk, directory: string): void {
   if (disk.exists(`${directory}/${UNFINISHED_FILE}`)) disk.unlink(`${directory}/${UNFINISHED_FILE}`);
 }
 
-/** Returns where the blocks end. The last is the mark of a clean stop, so that none with entries can pass for a torn write. */
+/**
+ * Returns where the blocks end. The last block marks a clean stop, so that no block with entries can be
+ * mistaken for a torn write.
+ */
 function writeBlocks(
   disk: Disk,
   fd: number,

@@ -8,11 +8,14 @@ export interface SalvagedEntries {
   /** One for each index. Those that are lost are not whole, and have a term that fits between their neighbours. */
   readonly entries: readonly EntryCopy[];
   readonly lost: readonly EntryRange[];
-  /** Entries that lost ones may have replaced, with some before them. */
+  /**
+   * Entries whose term had to be guessed. Lost entries may have replaced them, and some of the entries before
+   * them.
+   */
   readonly guessed: readonly Index[];
 }
 
-/** Puts together the log from `base` to `last`, and goes on past entries that have no good copy. */
+/** Assembles the log from `base` to `last`, and continues past entries that have no good copy. */
 export function salvageEntries(copies: EntryCopies, base: EntryId, last: EntryId): SalvagedEntries {
   const guessed: Index[] = [];
   const assembly = new LogAssembly(copies, base, last);

@@ -11,7 +11,7 @@ import { correctHeader } from '../segments/flipped-bit.ts';
 /** What the beginning of a segment file says. */
 export interface SegmentHead {
   readonly path: string;
-  /** Null if it is lost, or of no use. */
+  /** Null if the header is damaged, or cannot be used. */
   readonly header: SegmentHeader | null;
   /** The header is whole, and of a later version. */
   readonly isUnknown: boolean;

@@ -25,9 +25,10 @@ export interface StandIn {
 }
 
 /**
- * Returns what takes the place of lost entries. Most are empty. But if the entry that opened a session were simply left out,
- * all later commands of that client would be refused; and without the one that activated features, later commands would run
- * by older rules. `records` are the entries that are left, and `config` has those features if it was lost.
+ * Returns the stand-ins for lost entries. Most lost entries can be left empty. But without the entry that
+ * opened a session, all later commands of that client would be refused, and without the entry that activated
+ * features, later commands would run by older rules. `records` are the remaining entries, and `config` has
+ * the activated features if their entry was lost.
  */
 export function standInsOf(
   ranges: readonly LostEntries[],

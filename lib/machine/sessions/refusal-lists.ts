@@ -1,17 +1,23 @@
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { afterRefusal, NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
 
-/** Says which commands of an entry are refused for lost data, and remembers those that were. All replicas must refuse the same. */
+/**
+ * Tracks which commands of an entry are refused because of lost data, and remembers past refusals. All
+ * replicas must refuse the same commands.
+ */
 export class RefusalLists {
-  /** What the members have agreed to refuse, in the order of the log. */
+  /** The commands that the members have agreed to refuse, in log order. */
   agreed: readonly LoggedCommand[] = [];
-  /** What amendments in the log refuse, by entry. */
+  /** The commands that amendments in the log refuse, by entry index. */
   amended: ReadonlyMap<number, readonly LoggedCommand[]> = new Map();
-  /** What snapshots keep. */
+  /** The refusals that are stored in snapshots. */
   recorded: Refusals = NO_REFUSALS;
-  /** Those from before `REFUSALS_LEVEL`, which only this process remembers. */
+  /**
+   * The refusals that were applied below `REFUSALS_LEVEL`. Snapshots omit them, so only this process
+   * remembers them.
+   */
   unsaved: Refusals = NO_REFUSALS;
-  /** What is refused of the entry that is being applied; null if nothing is. */
+  /** The refused commands of the entry that is being applied; null if there are none. */
   current: readonly LoggedCommand[] | null = null;
 
   /** Called before an entry is applied. Returns `current`. */
@@ -26,10 +32,14 @@ export class RefusalLists {
     return this.current;
   }
 
-  /** Called after an entry of which something was refused. `keeps`: see `REFUSALS_LEVEL`. */
+  /**
+   * Called after an entry with refused commands. `keeps` is true from `REFUSALS_LEVEL` on, when snapshots
+   * store past refusals.
+   */
   leave(index: number, keeps: boolean): void {
     const refused = this.current!;
-    // With those of later entries, which the snapshot of this one must have.
+    // The agreement may also refuse commands of later entries. They are recorded now, so that a node that
+    // restarts from this entry's snapshot still refuses them.
     const agreed = this.agreed[0]?.index === index ? this.agreed : [];
     this.recorded = afterRefusal(this.recorded, index, [...refused, ...agreed], keeps);
     if (!keeps) this.unsaved = afterRefusal(this.unsaved, index, refused, true);

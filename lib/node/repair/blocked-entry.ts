@@ -27,11 +27,13 @@ interface RepairParts {
 export interface Obstacle extends LoggedCommand {
   readonly page: BadPage;
   readonly sinceMs: number;
-  /** How often in a row this command has failed although the rewind should have helped. */
+  /** How many times in a row this command has failed on a bad page, although a rewind should have helped. */
   readonly times: number;
   /** See `RepairNotice.canSkip`. Undefined until the page's place is known. */
   canSkip: boolean | undefined;
-  /** Whether the entry skips lost values, and has met the page before it counted as lost. */
+  /**
+   * Whether the entry may skip lost values, but met the page before that page was declared permanently lost.
+   */
   readonly isEarly: boolean;
 }
 
@@ -62,12 +64,15 @@ export class BlockedEntry {
     return (this.page?.missing ?? null) !== null;
   }
 
-  /** The page that must not be repaired: this node has called it lost, so the others may be refusing its command. */
+  /**
+   * The page that must not be repaired: this node has reported it as lost, so the other members may be
+   * refusing the command that needs it.
+   */
   get frozenPage(): BadPage | null {
     return this.#notice.lostAt === null ? null : this.page;
   }
 
-  /** Whether this node can get to a state in which the entry has run. */
+  /** Whether the kept state, or this node's own snapshot, already includes the blocked entry. */
   get isInKeptState(): boolean {
     const { kept, reach } = this.#parts.rewind;
     return reach < Infinity && this.index <= Math.max(kept.index, reach);
@@ -86,13 +91,16 @@ export class BlockedEntry {
     return core.config.members.map(({ id }) => id).filter((id) => id !== options.id && !connected.has(id));
   }
 
-  /** Whether no running member has the page, and they may not refuse the command. */
+  /** Whether no running member has the page, and the members are not allowed to refuse the command. */
   get hasNoWayPast(): boolean {
     if (!this.#isDeniedByRunning || this.#mayRun) return false;
     return this.membersDown.length > 0 || this.#parts.notices.verdict === 'wait';
   }
 
-  /** Called while `page` has left the state half changed. Returns whether that is news. */
+  /**
+   * Called while a command that met `page` has left the state half changed. Returns whether the obstacle is
+   * new.
+   */
   meet(page: BadPage, nowMs: number): boolean {
     const { applier, state } = this.#deps;
     const before = this.obstacle;
@@ -110,7 +118,7 @@ export class BlockedEntry {
     return this.obstacle !== before;
   }
 
-  /** Called while the state is whole. */
+  /** Called while the state is not half changed. */
   forgetIfApplied(): void {
     if (this.#deps.applier.applied < (this.obstacle?.index ?? Infinity)) return;
     this.obstacle = null;
@@ -121,7 +129,7 @@ export class BlockedEntry {
   turn(now: number): void {
     const { fetch, notices } = this.#parts;
     const { obstacle, page } = this;
-    // A file that is missing or cut short may come back, with the job's body.
+    // A missing or truncated file may reappear with the job's body, so such a body is not skipped.
     if (page?.missing) obstacle!.canSkip ??= (page.isCorrupt || isGoneForGood(page)) && fetch.isOfJob(page);
     if (this.#isDeniedBy([])) this.#parts.lostCommands.blockedAt(obstacle!, page!);
     notices.turn(now, this.#notice);
@@ -152,7 +160,10 @@ export class BlockedEntry {
     return { ...blocked, ...known, lostAt: obstacle.offset, termEnd: answered.termEnd(index) };
   }
 
-  /** Whether this node is right before the entry, and none of `peers` can read its page. By default, those are all. */
+  /**
+   * Whether this node has applied everything before the entry, and none of `peers` (default: all) can read
+   * its page.
+   */
   #isDeniedBy(peers?: readonly NodeId[]): boolean {
     const { page } = this;
     if (page === null || this.isInKeptState || this.#deps.applier.applied !== this.index - 1) return false;
@@ -171,7 +182,10 @@ export class BlockedEntry {
     );
   }
 
-  /** A job that fails gets a new body, and may give up the old one only once that counts as lost. */
+  /**
+   * Whether the entry may succeed once its page is declared lost. A job that fails gets a new body, which may
+   * replace an unreadable body only then.
+   */
   get #deservesRetry(): boolean {
     const { isEarly, page } = this.obstacle!;
     return isEarly && page.isCorrupt && this.#parts.fetch.isOfJob(this.page!);

@@ -46,7 +46,10 @@ export class DataRepair extends HookGroup {
     return this.pageRepair.rewind.isWanted;
   }
 
-  /** Called for each append to or from `peer`, which may then answer the commands up to the entry `last`. */
+  /**
+   * Called for each append to or from `peer`, which may from then on answer clients for the entries up to
+   * `last`.
+   */
   noteAppend(peer: NodeId, last: Index): void {
     this.pageRepair.answered.share(peer, last);
   }

@@ -1,10 +1,11 @@
 /*
- * What a node does about a bad page, which is a record of a page file that does not verify or cannot be read. A node heals or
- * waits: only an operator gives up what may have been answered. Each stage begins when the one before it has failed.
+ * What a node does about a bad page, which is a record of a page file that does not verify or cannot be read.
+ * A node repairs or waits: only an operator gives up what may have been answered. Each stage begins when the
+ * one before it has failed.
  *
  * 1. Correct locally. A read tries the parity of its block (lib/bytes/paging/block-parity.ts), and the second copy of an inner
  *    page (lib/log/pages/inner-copies.ts). Only then is the page listed as bad (lib/bytes/paging/bad-pages.ts). Unless its
- *    checksum is wrong, it is read again and again: the error may pass, and the file may come back.
+ *    checksum is wrong, it is read repeatedly: the error may be transient, and a missing file may reappear.
  *
  * 2. Fetch. The node asks its peers for the keys or bytes that the page held, and builds a new one (heal/page-fetch.ts,
  *    heal/page-supply.ts). Meanwhile it serves all else, and queries that need the page get `BUSY`. A command that meets the
@@ -14,7 +15,7 @@
  *    a result.
  *
  * 3. Fail alone. If no member has the page, it stays as it is, and is asked for at intervals. Calls that need it fail with
- *    `DATA_LOST`: the leader keeps such commands out of the log (loss/lost-commands.ts), sets such jobs aside
+ *    `DATA_LOST`: the leader keeps such commands out of the log (loss/lost-commands.ts), parks such jobs
  *    (loss/lost-jobs.ts), and pauses such timers (loss/lost-timers.ts). A command that is in the log already is refused only if
  *    all members are blocked at it, and none can have answered it (loss/repair-notices.ts, loss/answered-commands.ts,
  *    loss/verdict.ts). If it lacks only the body of a job, it runs without that.
@@ -71,12 +72,15 @@ export interface RepairFacts {
   readonly awaitsSnapshot: boolean;
   /** Whether a command has met a bad page, and has left the state half changed. */
   readonly isHalfChanged: boolean;
-  /** Whether the disk has failed to read that page so recently that the error may pass. */
+  /** Whether the read error for that page is so recent that it may be transient. */
   readonly mayPass: boolean;
   readonly canRewind: boolean;
-  /** Whether an entry needs a page that nobody has supplied, and this node has kept a state in which it has run. */
+  /**
+   * Whether an entry needs a page that no peer has supplied, and this node has kept a state that includes the
+   * entry.
+   */
   readonly hasKeptState: boolean;
-  /** Whether a replay of the log would write a bad page anew. */
+  /** Whether a replay of the log would rebuild a bad page. */
   readonly logHasPage: boolean;
   /** Whether a peer may have a bad page, but can send it only with its snapshot. */
   readonly snapshotHasPage: boolean;

@@ -277,7 +277,8 @@ export class PageRepair implements RepairConstraints {
   nextTurnMs(now: number): number {
     const isWaiting = this.isOutOfService || !this.notices.isQuiet || this.supply.limit < Infinity;
     const dueMs = Math.min(this.fetch.dueMs, isWaiting ? now + this.#deps.options.heartbeatMs / 2 : Infinity);
-    // While the state cannot be used, nothing is fetched, however long that has been due.
+    // At least 1 ms ahead: while the state cannot be used, nothing is fetched, so an overdue fetch would make
+    // the loop spin.
     return this.#isActive ? Math.max(dueMs, now + 1) : Infinity;
   }
 
@@ -323,13 +324,15 @@ export class PageRepair implements RepairConstraints {
         );
       const needsPeer = lost.missing === null && !this.#mayPass(lost, now);
       if (needsPeer && !this.rewind.isWanted && !notices.hasBlockedPeers) this.#bulk.sparePeers(now);
-      // A leader takes no snapshot while a peer says that it is blocked.
+      // A node that awaits the leader's snapshot does not report that it is blocked, because the leader would
+      // then take no snapshot.
       notices.turn(now, this.#bulk.isAwaited ? NOT_BLOCKED : { index: blocked.index, lostAt: null });
       return;
     }
     blocked.forgetIfApplied();
     if (this.#bulk.isAwaited) return;
-    // The snapshot at `unsavedIndex` waits for the peers' pages, so those must not belong to a later entry.
+    // The snapshot at `unsavedIndex` waits for the fetched pages, so their content must not be from a later
+    // entry.
     const last = Math.min(blocked.index - 1, this.unsavedIndex);
     fetch.turn(now, last < Infinity ? last : null, blocked.frozenPage, this.#isSurveying && bad.isListed);
     this.#isSurveying &&= !bad.isListed;
@@ -458,7 +461,10 @@ export class PageRepair implements RepairConstraints {
     );
   }
 
-  /** Whether entries that have run before are about to run again, on a state that lacks pages. A full disk cannot wait for that. */
+  /**
+   * Whether entries that were applied before are about to be replayed on a state with bad pages. False if
+   * disk space is low, because the snapshot cannot wait then.
+   */
   get #mayGetStuck(): boolean {
     const { applier, core, log, space, state } = this.#deps;
     const isStarting =
@@ -485,7 +491,7 @@ export class PageRepair implements RepairConstraints {
     return true;
   }
 
-  /** Without a rewind, only the leader's snapshot helps, or a restart. */
+  /** Called if the node cannot rewind. Then only the leader's snapshot or a restart helps. */
   #fetchSnapshot(page: BadPage | undefined): void {
     const { core, failed, options, stateRepair, state } = this.#deps;
     if (page === undefined) return;

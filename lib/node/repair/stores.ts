@@ -8,16 +8,19 @@ import type { Askable } from '../../machine/router.ts';
 
 /** A pool of the machine that other nodes can find, too. */
 export interface Store {
-  /** The same on every replica. The numbers of pools are not. */
+  /** The same on every replica, unlike the pool's number. */
   readonly name: string;
-  /** Whose it is, in words for people. */
+  /** The part that owns the pool, in words for messages. */
   readonly owner: string;
   readonly part: PagedPart;
   readonly pool: PagedPool;
   readonly content: PoolContent;
 }
 
-/** Leaves out pools that look alike, as those of namespaces do behind a wrapper that is written by hand. */
+/**
+ * Returns the stores of a machine. Omits pools whose names collide, as those of namespaces do behind a
+ * handwritten wrapper.
+ */
 export function storesOf(machine: Askable): Store[] {
   const byName = new Map<string, Store | null>();
   for (const part of pagedPartsOf(machine))
@@ -30,7 +33,7 @@ export function storesOf(machine: Askable): Store[] {
   return [...byName.values()].filter((store) => store !== null);
 }
 
-/** Says for people what is at a place. */
+/** Describes the content of a place, for messages. */
 export function describePlace({ part, content, owner }: Store, place: Place | null): string {
   if (place === null) return `a value below another damaged page of ${owner}`;
   const name = nameOf(part, place);

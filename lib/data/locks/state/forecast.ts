@@ -4,7 +4,7 @@ import { LockOp, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import { ClaimKey } from './claim.ts';
 import type { LockTable } from './lock-table.ts';
 
-/** A command that has been read. */
+/** A decoded lock command. */
 interface Command {
   readonly op: number;
   readonly reader: CommandReader;
@@ -21,7 +21,8 @@ export function readAhead(table: LockTable, command: Command): void {
   const fresh = table.freshHolder(key);
   if (op === LockOp.release) {
     if (fresh === 'owner') return;
-    // An earlier command in the log may be about to make the claim, and a fresh one is released without any page.
+    // An earlier command in the log may be about to make the claim, and releasing a fresh claim reads no
+    // page.
     if (!command.isNew && fresh === null && !hasClaims(table, key)) return;
     if (table.findClaim(key) && !claim.vanished) readRemoval(table, key);
     return;
@@ -43,7 +44,7 @@ function readAddition(table: LockTable, { key, reader, runTime }: Command, hasFr
     table.waiting === 0 && table.holders + Number(hasFreshHolder) < (permits.isGiven ? permits.number : 1);
   if (!isFree && reader.slot('waits').number === 0) return;
   if (!hasFreshHolder && !reader.slot('value').isGiven && table.freshPlaceFor(key) >= 0) return;
-  // Its revision will be above those of all other claims.
+  // The revision of the new claim will be above those of all other claims.
   const number = Number.MAX_SAFE_INTEGER;
   Object.assign(table.claim, {
     number,

@@ -19,7 +19,7 @@ export function nameOfKeys({ owner, key, before }: LostRange, isValue: boolean):
   );
 }
 
-/** The bound of a page may end within the name of a map. */
+/** A page boundary may be a prefix that ends within the name of a map. */
 function nameOfKey(stored: Uint8Array): string {
   const zero = stored.indexOf(0);
   if (zero < 0) return `the start of the map ${quotedText(stored)}`;

@@ -2,7 +2,7 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { Cron } from './cron.ts';
 import { plan, UNPLANNED } from './schedule-rule.ts';
 
-/* What the callers of `schedule` do, because replicas must not. */
+/* Checks and converts the rule of a schedule in the caller of `schedule`, because replicas could disagree. */
 
 /**
  * The times of recurring jobs, in one of two forms.
@@ -42,8 +42,9 @@ const SYNONYMS: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Converts the rule of a schedule to the form in which it is sent. Its zone is checked here, because replicas may
- * disagree about which zones exist. So are likely mistakes, which replicas must accept when they replay a log.
+ * Converts the rule of a schedule to the form in which it is sent. The time zone is checked here, because
+ * replicas may disagree about which zones exist. Likely mistakes are also rejected here, because replicas
+ * must accept them when they replay a log.
  */
 export function ruleOf({
   cron,

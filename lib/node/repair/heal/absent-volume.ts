@@ -23,8 +23,9 @@ interface Outcomes {
 }
 
 /**
- * A node without any of its page files may have started before their volume was mounted, and so may its peers. A snapshot would
- * move what is in the log to files that the volume then hides. So the node takes none while more of its data may turn up.
+ * A node that has none of its page files may have started before their volume was mounted, and so may its
+ * peers. A snapshot would move data from the log into files that the volume hides once it is mounted. The
+ * node therefore takes no snapshot while more of its data may appear.
  */
 export class AbsentVolume {
   isAwaited: boolean;
@@ -42,22 +43,26 @@ export class AbsentVolume {
     if (!this.isAwaited) return;
     const { log, options, state } = this.#deps;
     const { bad, files } = state.pager;
-    // Not at the first repair: a peer without its volume can still supply the pages that its log has written anew.
+    // One repaired page must not end the wait: a peer without its volume can still supply pages that it
+    // rebuilt from its log.
     if (bad.isEmpty) this.isAwaited = false;
     else if (now >= this.#lookMs) {
       this.#lookMs = now + options.electionTimeoutMs;
-      // A volume brings all files at once.
+      // Mounting the volume makes all files appear at once, so checking one file is sufficient.
       this.isAwaited =
         isAbsent(files!, { number: log.recovery.shortPages!.numbers[0]! }) && this.#expectsMore();
     }
   }
 
-  /** A page that all peers have lost for good must not count: they need this node's snapshots to refuse commands. */
+  /**
+   * Whether more of this node's data may appear. A page that all peers have lost permanently does not count:
+   * refusing a command that needs the page requires a snapshot on this node.
+   */
   #expectsMore(): boolean {
     const { bad } = this.#deps.state.pager;
     if (bad.isSearching || bad.isPartial) return true;
     const lost = new Set<BadPage>();
-    // The peers may have all of a tree but one value.
+    // The peers may have all of a tree page except one value, so such a page does not count as lost.
     for (const { awaited, mayBePartial, page, place } of this.#fetch.lost())
       if (awaited.length === 0 && !(mayBePartial && place.span === null)) lost.add(page);
     return [...bad.all()].some((page) => mayComeBack(page) && !lost.has(page) && !this.#fetch.isHidden(page));

@@ -2,7 +2,10 @@ import type { NodeId } from '../../../core/types.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { Progress } from '../../snapshots/transfer-notices.ts';
 
-/** In election timeouts: how long a node waits without getting any of the snapshot, and how long while it leads itself. */
+/**
+ * In election timeouts: how long a node waits for the snapshot without progress, and how long while it is the
+ * leader.
+ */
 const PATIENCE = 10;
 const AS_LEADER = 2;
 /** A state of up to this size is fetched whole rather than make a healthy peer rewind. That takes a few seconds. */
@@ -12,17 +15,23 @@ export interface BulkRepairDeps extends Pick<CommonDeps, 'core' | 'log' | 'optio
   readonly receiver: { readonly progress: Progress | null };
 }
 
-/** Decides when a sound snapshot of the leader is better than a repair page by page: if much is missing, or if the state is small. */
+/**
+ * Decides when to fetch an undamaged snapshot from the leader instead of repairing page by page: if much is
+ * missing, or the state is small.
+ */
 export class BulkRepair {
-  /** Whether such a snapshot is asked for. There may be none, so the other repair goes on. */
+  /** Whether that snapshot is requested. The leader may have none, so the page-by-page repair continues. */
   isWanted = false;
-  /** Whether the node does nothing else for now. Its first command would make a healthy peer rewind. */
+  /**
+   * Whether the node only waits for the snapshot. Applying a command that needs a bad page would make a
+   * healthy peer rewind.
+   */
   isAwaited = false;
   readonly #deps: BulkRepairDeps;
   #wasFull = false;
   /** The leader whose snapshot `sparePeers` waits for; else 0. */
   #leader: NodeId = 0;
-  /** The index of this node's snapshot when that was last tried. */
+  /** The index of this node's snapshot when `sparePeers` last began to wait. */
   #triedAt = -1;
   #offset: number | undefined;
   #progressMs: number;
@@ -73,12 +82,17 @@ export class BulkRepair {
     this.#offset = undefined;
   }
 
-  /** Called when a peer cannot apply an entry either. Then the nodes need each other's pages. */
+  /**
+   * Called when a peer cannot apply an entry either. The nodes then need each other's pages, so waiting is
+   * useless.
+   */
   peerIsBlocked(): void {
     if (this.#leader !== 0) this.stopWaiting();
   }
 
-  /** Also called when a peer has damage of its own: it needs this node, and has no sound snapshot. */
+  /**
+   * Also called when a peer has damage of its own: that peer needs this node, and has no undamaged snapshot.
+   */
   stopWaiting(): void {
     const { pager } = this.#deps.state;
     if (this.isAwaited) pager.onWork();

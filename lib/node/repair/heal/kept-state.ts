@@ -21,8 +21,9 @@ const NOT_KEPT =
   'fallback, so this node relies on its snapshot and its log';
 
 /**
- * Keeps the state that a rewind gives up, until the log has led there again. It may not: a page that a command has read may
- * have rotted since. If that has happened on all members, only this state has the effects of that command, which was answered.
+ * Keeps the state that a rewind abandons, until the replay has reached it again. The replay can fail, because
+ * a page that a command once read may have been damaged since. If that has happened on all members, only the
+ * kept state has the effects of that command, which was acknowledged.
  */
 export class KeptState {
   isCommitting = false;
@@ -43,7 +44,10 @@ export class KeptState {
     return this.#isSaving || this.isCommitting;
   }
 
-  /** Called before a rewind. It never rejects: without the rewind, a repair that is certainly needed would fail. */
+  /**
+   * Called before a rewind. Never rejects, because a failure to keep the state must not prevent the rewind
+   * that the repair needs.
+   */
   async save(): Promise<void> {
     const { answers, applier, core, log, options, state } = this.#deps;
     const { meta, pages = [] } = log.snapshots.latest!;
@@ -65,7 +69,8 @@ export class KeptState {
     const { pager } = state;
     const isBack = applier.applied >= this.index && pager.failure === null && !isRewinding;
     if (isBack || answers.isWrong) this.#replace(null);
-    // The log writes the same data again, and would wait forever for the space that the kept files take.
+    // The replay writes the same data again, and would wait forever for the disk space that the kept files
+    // occupy.
     else if (pager.isBehind && (pager.isFull || pager.room.level === 'full')) {
       options.logger.warn({ code: 'DISK_FULL' }, NOT_KEPT);
       this.#replace(null);
@@ -94,7 +99,10 @@ export class KeptState {
       });
   }
 
-  /** Damage that is found meanwhile makes an attempt fail. The next one knows of it. */
+  /**
+   * Retries, because damage that is discovered during an attempt makes it fail. The next attempt knows of
+   * that damage.
+   */
   async #write(): Promise<DraftSnapshot | null> {
     const { core, loop, options, snapshots, state } = this.#deps;
     const { pager } = state;

@@ -7,12 +7,16 @@ export interface KnownDamageDeps extends Pick<CommonDeps, 'core' | 'options' | '
 }
 
 /**
- * Remembers across restarts which page files have pages that no peer has supplied. A restarted node would otherwise seem
- * healthy until the scrubber gets there, and drop the log that a member with the last copy needs.
+ * Remembers across restarts which page files have pages that no peer has supplied. A restarted node would
+ * otherwise seem healthy until the scrubber reaches those files, and would drop the log that a member with
+ * the last copy needs.
  */
 export class KnownDamage {
   readonly #deps: KnownDamageDeps;
-  /** What the disk has, joined with commas; null until a write has succeeded. The first one reserves the space. */
+  /**
+   * The stored file numbers, joined with commas; null until a write has succeeded. The first write reserves
+   * the disk space.
+   */
   #written: string | null = null;
   /** `BadPages.changes` at the last look. */
   #seen = -1;
@@ -32,7 +36,7 @@ export class KnownDamage {
     }
   }
 
-  /** Called in each turn in which all bad pages have an outcome. */
+  /** Called in each turn in which `PageFetch.isDone` is true. */
   turn(now: number): void {
     const { core, environment, options, state } = this.#deps;
     const { bad, files } = state.pager;

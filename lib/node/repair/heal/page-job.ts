@@ -8,7 +8,10 @@ import type { Store } from '../stores.ts';
 /** The content of one page is collected in memory. For more, as below a page near a tree's root, a snapshot is fetched. */
 export const MAX_CONTENT_BYTES: number = 64 << 20;
 
-/** Why a peer has not supplied the next piece: it cannot read it either, it cannot be asked for it, or it did not say. */
+/**
+ * Why a peer has not supplied the next piece: it cannot read it either (`lacks`), it cannot be queried for it
+ * (`unable`), or it has not answered (`silent`).
+ */
 export type Denial = 'lacks' | 'unable' | 'silent';
 
 /** The repair of one bad page. */
@@ -21,22 +24,28 @@ export class PageJob {
   /** Undefined until it has been looked up; null if other nodes cannot find the pool. */
   store: Store | null | undefined;
   place: Place | null = null;
-  /** Whether a search has not found it, because it lies below another bad page. */
+  /** Whether a search has failed to find the page, because it lies below another bad page. */
   isHidden = false;
-  /** Whether peers have yet to be asked for it at a new place. */
+  /** Whether the page's value has moved, and peers have yet to be asked for it at its new place. */
   isMoving = false;
   /**
-   * The page has been in its place since `placedAt` at least, and peers have answered as of `readAt` at the latest. If it
-   * is still there after that entry, no command in between has changed what it holds: that would have had to read it.
+   * The page has been in its place since the entry `placedAt` or earlier, and the peers have answered as of
+   * the entry `readAt` or earlier. If the page is still there after `readAt`, no command in between has
+   * changed its content, because that command would have had to read the page.
    */
   placedAt: Index = 0;
   readAt: Index = 0;
-  /** The earliest entry for which peers are asked. It is before `placedAt` only for one that can get no further. */
+  /**
+   * The earliest entry for which peers are asked. It precedes `placedAt` only for a peer that cannot advance
+   * that far.
+   */
   askedFrom: Index = 0;
   /** What is still to be fetched; null if nothing is, or the place is unknown. */
   rest: ContentRange | null = null;
   readonly denials: Map<NodeId, Denial> = new Map();
-  /** The peers that lack `rest` only because they cannot open a page file, and its number. */
+  /**
+   * The peers that lack `rest` only because they cannot open a page file, each with the number of that file.
+   */
   awaited: readonly { readonly peer: NodeId; readonly number: number }[] = [];
   /** The peers that have been asked for `rest` in this round. */
   readonly asked: Set<NodeId> = new Set();
@@ -69,7 +78,10 @@ export class PageJob {
     return this.rest !== null && this.roundMs === Infinity;
   }
 
-  /** Whether no peer has denied it, or one lacks only a value below this inner page. */
+  /**
+   * Whether no peer has reported that it lacks the content, or a peer lacks only one value below this inner
+   * page.
+   */
   get mayBeElsewhere(): boolean {
     return !this.isHidden && (!this.wasTold('lacks') || (this.stub !== null && this.place!.height > 0));
   }
@@ -78,7 +90,10 @@ export class PageJob {
     return this.page.missing !== null && this.wasTold('unable');
   }
 
-  /** Whether what peers have answered is as of an entry up to which this node knows the page. */
+  /**
+   * Whether this node can tell if the page was still in its place at the entry as of which the peers
+   * answered.
+   */
   isCheckable(applied: Index): boolean {
     return this.readAt <= Math.max(applied, this.unchangedUntil);
   }
@@ -87,7 +102,7 @@ export class PageJob {
     return Buffer.concat(this.#pieces);
   }
 
-  /** Begins again, with what is known as of the entry `index`. */
+  /** Restarts the job, with the place that the page has as of the entry `index`. */
   locate(place: Place | null, index: Index): void {
     this.place = this.rest = place;
     this.placedAt = this.readAt = this.askedFrom = index;
@@ -103,17 +118,20 @@ export class PageJob {
 
   deny(peer: NodeId, denial: Denial): void {
     this.asked.add(peer);
-    // What it has said last still stands.
+    // Silence does not overrule the peer's earlier report that it lacks the content.
     if (denial !== 'silent' || this.denials.get(peer) !== 'lacks') this.denials.set(peer, denial);
   }
 
-  /** Gives up on pieces: what was fetched is too much, or does not fit the place. */
+  /** Gives up fetching in pieces, because the fetched content is too large or does not fit the place. */
   abandon(peers: Iterable<NodeId>): void {
     this.locate(this.place, this.placedAt);
     for (const peer of peers) this.deny(peer, 'unable');
   }
 
-  /** Drops what the last peer has supplied, and goes on with the others. */
+  /**
+   * Drops what has been fetched, excludes the last supplier for this round, and continues with the other
+   * peers.
+   */
   reject(denial: Denial): void {
     this.rejected.set(this.#supplier, denial);
     this.locate(this.place, this.placedAt);
@@ -129,7 +147,7 @@ export class PageJob {
     for (const [peer, each] of this.rejected) this.deny(peer, each);
   }
 
-  /** Takes the `stub` for its entry, and goes on with the next key. */
+  /** Uses `stub` in place of the entry whose value no peer can read, and continues with the next key. */
   skipValue(): void {
     const rest = this.rest!;
     this.#pieces.push(entryWithoutValue(rest.key, this.stub!));
@@ -138,7 +156,10 @@ export class PageJob {
     this.#forgetAnswers();
   }
 
-  /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
+  /**
+   * Adds a piece that `peer` copied from its state at the entry `index`. Returns false if the content exceeds
+   * `MAX_CONTENT_BYTES`.
+   */
   take(peer: NodeId, index: Index, { content, end, rest, stub, awaitedFile }: RepairPiece): boolean {
     this.readAt = Math.max(this.readAt, index);
     this.#supplier = peer;
@@ -151,13 +172,13 @@ export class PageJob {
       this.deny(peer, 'unable');
       return true;
     }
-    // Those that lacked the last piece may have the next.
+    // Peers that lacked the previous piece may have the next one.
     if (content.length > 0 || rest === null || Buffer.compare(rest.key, this.rest!.key) > 0)
       this.#forgetAnswers();
     this.awaited = this.awaited.filter((each) => each.peer !== peer);
     if (awaitedFile !== undefined) this.awaited = [...this.awaited, { peer, number: awaitedFile }];
     this.stub = stub ?? this.stub;
-    // A lost page is denied in every round, for as long as the node runs.
+    // Empty pieces would pile up, because a lost page is denied in every round for as long as the node runs.
     if (content.length > 0) this.#pieces.push(content);
     this.rest = rest;
     if (end === 'unreadable') this.deny(peer, 'lacks');

@@ -29,20 +29,26 @@ export interface PageSupplyDeps extends Pick<
   readonly answers: { readonly mayDiffer: boolean };
 }
 
-/** What the supplying node's own repair says. */
+/** The parts of this node's own repair that affect what it can supply. */
 export interface OwnRepair {
   readonly rewind: Pick<Rewind, 'begin' | 'isWanted' | 'reach'>;
   /** Whether the next entry needs a page that no other node has supplied. */
   readonly blocked: { readonly isStuck: boolean };
-  /** Whether a page has been unreadable for longer than a passing fault lasts. */
+  /** Whether a page is corrupt, or has been unreadable for longer than a transient fault lasts. */
   readonly fetch: { isSettled(page: BadPage): boolean };
 }
 
-/** Answers the questions of nodes that have bad pages. It keeps no question: they are repeated until the answer is ready. */
+/**
+ * Answers the queries of peers that have bad pages. It stores no query: a peer repeats its query until the
+ * answer is ready.
+ */
 export class PageSupply {
   readonly #deps: PageSupplyDeps;
   readonly #own: OwnRepair;
-  /** For the peers that cannot go beyond an entry: this node does not either, as long as they keep asking. */
+  /**
+   * For each peer that cannot go beyond an entry: that entry. This node stops there too, as long as the peer
+   * keeps asking.
+   */
   readonly #holds = new Map<NodeId, { readonly last: Index; readonly untilMs: number }>();
 
   constructor(deps: PageSupplyDeps, own: OwnRepair) {
@@ -82,7 +88,10 @@ export class PageSupply {
     wake();
   }
 
-  /** Gets the state on its way to one of the entries that were asked for. */
+  /**
+   * Starts to move the state to an entry between `first` and `last`, and returns whether the query can be
+   * answered.
+   */
   #prepare(peer: NodeId, { first, last }: RepairQuestion): RepairAnswer['state'] {
     const { answers, applier, core, options, state } = this.#deps;
     const { blocked, rewind } = this.#own;
@@ -128,14 +137,15 @@ export class PageSupply {
       const awaited = copied.end === 'unreadable' &&
         mayComeBack(copied.page) && { awaitedFile: copied.page.file.number };
       if (copied.end === 'absent' || content.length > MAX_PIECE_BYTES) pieces.push(ABSENT);
-      // The peer would take a passing fault for a loss.
+      // The error may be transient, and the peer would mistake it for a loss.
       else if (
         copied.end === 'unreadable' &&
         copied.page.absence === null &&
         !this.#own.fetch.isSettled(copied.page)
       )
         break;
-      // Only a whole snapshot of this node is of use then, and not even that if it lacks some of these keys.
+      // If this replica's keys may differ from the peer's, only a whole snapshot of this node helps, and not
+      // even that if this node cannot read some of the keys.
       else if (store!.part.machine[LOSS]?.keysDiffer?.() === true)
         pieces.push(
           copied.end === 'unreadable' ? { ...ABSENT, end: 'unreadable', rest: range, ...awaited } : ABSENT,

@@ -7,12 +7,12 @@ import { counted } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import { ABSENCES } from '../../snapshots/absent-files.ts';
 
-/** An operator looks some minutes after the calls were slow, when the fault has long passed. */
+/** How long a failed read is reported. An operator may look only minutes after the fault has ended. */
 const REMEMBERED_MS = 600_000;
 const NEXT_STEP =
   "check this node's disk, the kernel log, the permissions of the files in pages/ and the open file limit";
 
-/** Says why a page file is replaced, which the record at `position` has caused. */
+/** Returns why a page file is being replaced, given the position of the record that caused it. */
 export function reasonOfDamage({ bad, files }: Pager, number: number, position: number): string {
   const file = files?.byNumber.get(number);
   const page = file && bad.at(addressOf(file.slot, position));

@@ -14,9 +14,9 @@ export interface RewindDeps extends KeptStateDeps {
 }
 
 /**
- * Takes the state back to the node's own snapshot, from where the log is applied again: a restart without leaving the
- * cluster. That undoes half a command, writes anew all pages that the snapshot does not name, and reaches a state that a
- * peer asks for.
+ * Reloads the node's own snapshot, after which the log is replayed: a restart without leaving the cluster. A
+ * rewind undoes a half-applied command, rebuilds all pages that the snapshot does not reference, and reaches
+ * an earlier state that a peer asks for.
  */
 export class Rewind {
   readonly unchanged: UnchangedSlabs = new UnchangedSlabs();
@@ -52,14 +52,14 @@ export class Rewind {
     this.#deps.wake();
   }
 
-  /** Goes forward again to the state that was kept, because the log does not lead there any more. */
+  /** Returns to the kept state, because the replay can no longer reach it. */
   undo(): void {
     if (this.isWanted) return;
     const restore = (): void => {
       this.unchanged.clear();
       this.begin();
     };
-    // A leader's snapshot may have arrived while this node did not want it.
+    // A snapshot from the leader may have been stored without being installed.
     if (this.reach > this.#deps.applier.applied) restore();
     else this.kept.commit(restore);
   }

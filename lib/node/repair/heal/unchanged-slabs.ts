@@ -4,25 +4,32 @@ import { UNUSED_NUMBER } from '../../../bytes/paging/slab-sizes.ts';
 import type { SlabPool } from '../../../bytes/slab-pool.ts';
 import type { Index } from '../../../core/types.ts';
 
-/** Each takes a bit for each slab. */
+/** The most abandoned states that are remembered. Each costs one bit per slab. */
 const MAX_STATES = 4;
 
 /**
- * Remembers across a rewind which slabs of the snapshot were still unchanged in the state that was given up. For those, a
- * peer's content of that later time is right, too. Without this, a node that is held up after its snapshot of the entry 177
- * could get nothing from a peer whose own is of 180, while that peer waits for it in turn.
+ * Remembers across a rewind which slabs of the snapshot were still unchanged in the abandoned state. For
+ * those slabs, a peer's content is valid up to that state's entry. Without this, a blocked node with a
+ * snapshot at entry 177 could get nothing from a peer with a snapshot at entry 180, while that peer in turn
+ * waits for the node.
  */
 export class UnchangedSlabs {
-  /** The latest first. A set of slabs for each number of a pool. */
+  /** The latest state first. `pools` maps each pool number to a bitmap of its unchanged slabs. */
   #states: { readonly index: Index; readonly pools: ReadonlyMap<number, Uint8Array> }[] = [];
   readonly #excluded = new WeakSet<object>();
 
-  /** Called when a pool has slabs that nothing refers to. They stay as they are while their keys change. */
+  /**
+   * Called when a pool has unreferenced slabs. They look unchanged even when their keys change, so they prove
+   * nothing.
+   */
   exclude(pool: object): void {
     this.#excluded.add(pool);
   }
 
-  /** Called before the state, which has reached `index`, goes back to the snapshot that names the files `named`. */
+  /**
+   * Called before the state, which has reached `index`, is rewound to the snapshot that references the files
+   * `named`.
+   */
   record(index: Index, pools: readonly SlabPool[], named: readonly NamedPageFile[]): void {
     const ends = new Map(named.map(({ number, bytes }) => [number, bytes]));
     const unchangedIn = (pool: SlabPool): Uint8Array => {
@@ -43,7 +50,7 @@ export class UnchangedSlabs {
 
   /** Returns the last entry up to which a page is known to keep its content; 0 if nothing is known. */
   until({ file, pool, slab }: BadPage): Index {
-    // A repair may have made this slab since, under a number that another had.
+    // A repair may have created this slab since the rewind, under the former number of another slab.
     if (file.number === 0) return 0;
     const has = (bits: Uint8Array | undefined): boolean =>
       ((bits?.[slab >>> 3] ?? 0) & (1 << (slab & 7))) !== 0;

@@ -12,7 +12,10 @@ import type { Store } from '../stores.ts';
  * bad parts are replaced at once: one that was left might come back later, in the old encoding.
  */
 
-/** Returns the length of the value that must be fetched as a whole; 0 if what the job has will do. */
+/**
+ * Returns the length of the value if it must be fetched as a whole; 0 if the part that the job has fetched is
+ * sufficient.
+ */
 export function wholeBytesFor(pager: Pager, job: PageJob): number {
   const [place, { content, part }] = [job.place!, job.store!];
   if (place.span === null || job.isWidened || part.machine.isStable === true) return 0;
@@ -41,7 +44,10 @@ export function isPartOf({ content, pool }: Store, place: Place, page: BadPage |
   return page?.pool === pool && content.partsOf!(place).some(({ slab }) => slab === page.slab);
 }
 
-/** Replaces `page` and all other bad parts of its value. Returns false, and changes nothing, unless the rest is as in `value`. */
+/**
+ * Replaces `page` and all other bad parts of its value. Returns false, and changes nothing, unless the
+ * readable parts match `value`.
+ */
 export function refillValue(
   { content, pool }: Store,
   page: BadPage,

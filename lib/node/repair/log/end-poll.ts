@@ -24,7 +24,7 @@ export class EndPoll {
     this.#deps = deps;
     this.#questions = questions;
     this.#isOver = log.recovery.lacksOnlyVotes !== true;
-    // The answers may raise the term, so a leader gets the time to be heard first.
+    // The answers may raise this node's term, so an existing leader first gets time to make contact.
     this.#dueMs = options.runtime.now() + options.electionTimeoutMs;
   }
 

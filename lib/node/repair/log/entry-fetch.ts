@@ -63,7 +63,7 @@ export class EntryFetch {
     whole ??= copies.wholeCopy(own);
     if (whole === null) return own.record.length === 0 ? 'unread' : null;
     if (whole.doubt !== undefined) logGuesses(options.logger, [{ index }]);
-    // A read that has failed may succeed the next time.
+    // It is no repair if this node's own copy is whole after all, because the failed read was transient.
     if (whole.witness !== 0) {
       this.#counts.repairedEntries++;
       this.#counts.repairedEntryBytes += whole.size;

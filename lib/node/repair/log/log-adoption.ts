@@ -16,12 +16,13 @@ export interface LogAdoptionDeps extends Pick<CommonDeps, 'core' | 'loop' | 'opt
   readonly space: Pick<SpaceGuard, 'refuses'>;
 }
 
-/** The entries stay in memory until the last has come. */
+/** The fetched entries stay in memory until the last one has arrived. */
 const MAX_BYTES = 128 << 20;
 
 /**
- * Lets an undamaged node that is behind fetch the newest entries from damaged nodes. What those have lost may be only in this
- * node's snapshot, which only a leader can send, and they would never elect a node whose log is behind theirs.
+ * Lets an undamaged node that is behind fetch the newest entries from damaged nodes. The entries that those
+ * nodes have lost may survive only in this node's snapshot. Only a leader can send a snapshot, and they would
+ * never elect a node whose log is behind theirs.
  */
 export class LogAdoption {
   readonly #deps: LogAdoptionDeps;

@@ -32,7 +32,7 @@ export class LogRepair {
   readonly #deps: LogRepairDeps;
   readonly #questions: EntryQuestions;
   readonly #endPoll: EndPoll;
-  /** Set if there is nothing to repair, or no longer. */
+  /** Set if there was nothing to repair, or the repair has ended. */
   #isOver = false;
   /** The entry up to which the log was last asked to rebuild itself. */
   #end: EntryId | undefined;
@@ -65,7 +65,7 @@ export class LogRepair {
     log.fetchEntry = (index) => fetch.fetch(index);
   }
 
-  /** All other members, including those that are down, and nodes that only lost entries may name. */
+  /** See `EntryQuestions.members`. Includes members that are down. */
   get members(): NodeId[] {
     return this.#questions.members;
   }

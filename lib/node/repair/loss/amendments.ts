@@ -44,7 +44,10 @@ export function amendmentsIn(slices: Iterable<LogSlice>): ConfigAt[] {
  */
 export class Amendments {
   readonly #deps: AmendmentsDeps;
-  /** The configuration at the last look; null if the next look is due even without another. */
+  /**
+   * The configuration at the last check; null if an amendment is unsettled, so that the check must be
+   * repeated.
+   */
   #seen: Config | null = null;
   /** The amendment that stops this node. */
   #pending: Amendment | null = null;
@@ -61,13 +64,15 @@ export class Amendments {
     });
   }
 
-  /** The last entry that may be applied. The state knows what is refused up to it. */
+  /** The last entry that may be applied. The state knows all refusals up to that entry. */
   get limit(): Index {
     if (this.#seen !== this.#deps.core.config) this.#look();
     return this.#pending === null ? Infinity : this.#pending.index - 1;
   }
 
-  /** A leader closes an amendment that an earlier one has left open. It refuses nothing. */
+  /**
+   * A leader closes an amendment that an earlier leader has left open, with an outcome that refuses nothing.
+   */
   turn(): void {
     const { core, wake } = this.#deps;
     if (core.role !== 'leader' || this.limit === Infinity) return;
@@ -79,7 +84,8 @@ export class Amendments {
   #look(): void {
     const { core, state } = this.#deps;
     const all = core.state.configs.all().filter(({ config }) => config.amendment !== undefined);
-    // A start repeats what the node has applied, and must find the outcome in its own log.
+    // An outcome must also be durable here: after a restart, the node replays the entry and needs the outcome
+    // in its own log.
     const settled = all.filter(({ index }) => index <= Math.min(core.commitIndex, core.durableIndex));
     const last = settled.at(-1);
     const next = all[settled.length] ?? (last?.config.amendment!.outcome === null ? last : undefined);

@@ -3,21 +3,27 @@ import type { Index, NodeId } from '../../../core/types.ts';
 import { isOfTick } from '../../../machine/timer-pauses.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 
-/** Returns how much of an entry's commands has run when it fails at this offset. A tick comes before all of them. */
+/**
+ * Returns the offset up to which an entry's commands have run if it fails at `offset`. A tick runs before all
+ * commands.
+ */
 export function positionOf(offset: number): number {
   return isOfTick(offset) ? 0 : offset;
 }
 
 type AnsweredCommandsDeps = Pick<CommonDeps, 'core' | 'log' | 'options'>;
 
-/** Knows which commands this node, or a member that has been removed, may have answered. In doubt, they have. */
+/**
+ * Tracks which commands this node, or a removed member, may have answered. In doubt, a command counts as
+ * answered.
+ */
 export class AnsweredCommands {
   /** The last entry that had been applied before a snapshot replaced the state. */
   servedIndex: Index = 0;
   readonly #deps: AnsweredCommandsDeps;
   /** The furthest command that has met a bad page. */
   #furthest: LoggedCommand = { index: 0, offset: 0 };
-  /** The last such command in an entry whose clients waited on this node. */
+  /** The last command that has met a bad page while this node was leading, in an entry of its own term. */
   #ofClients: LoggedCommand = { index: 0, offset: 0 };
   /** For each peer, the last entry that this process has sent to it or got from it. */
   readonly #shared = new Map<NodeId, Index>();
@@ -31,7 +37,7 @@ export class AnsweredCommands {
     if (last > (this.#shared.get(peer) ?? 0)) this.#shared.set(peer, last);
   }
 
-  /** Called when `command` has met a bad page. All before it have run. */
+  /** Called when `command` has met a bad page. All earlier commands have run. */
   stoppedAt(command: LoggedCommand): void {
     const { core } = this.#deps;
     if (core.role === 'leader' && command.index > core.termStartIndex) this.#ofClients = command;
@@ -48,7 +54,7 @@ export class AnsweredCommands {
     // A leader may answer an entry that only its followers have stored.
     const mayHaveLed = core.termAt(command.index) < hardState.term + (hardState.vote === options.id ? 1 : 0);
     if (command.index <= lastIndex || mayHaveLed || this.#hasRun(command)) return 0;
-    // A removed member cannot be asked, so it counts as having run all that it had.
+    // A removed member cannot be asked, so it counts as having applied every entry that it had.
     for (const [peer, last] of this.#shared)
       if (
         last >= command.index &&

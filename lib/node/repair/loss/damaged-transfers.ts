@@ -10,9 +10,10 @@ export interface DamagedTransfersDeps extends Pick<CommonDeps, 'connected' | 'co
 }
 
 /**
- * Returns the damaged files that may be sent to a peer as they are: nothing is wrong with them but pages that no node
- * has supplied. A peer that `hasState` would give up its own for them, so it must have said that it lacks these. One that is
- * held up before this node's snapshot can never say so, and saves its state instead (`LastCopy`).
+ * Returns the damaged files that may be sent to a peer as they are, because their only bad pages are pages
+ * that no node has supplied. A peer that `hasState` would lose its own copies, so it must have reported that
+ * it lacks those pages too. A peer that is blocked before this node's snapshot can never report that, and
+ * saves its state instead (`LastCopy`).
  */
 export function filesToSendDamaged(
   deps: DamagedTransfersDeps,
@@ -33,7 +34,8 @@ export function filesToSendDamaged(
   const { bad, files } = state.pager;
   // The peer has not been asked for the pages that are not listed.
   if (!fetch.isDone || !pages.every(mayReplace) || (bad.isFull && hasState && !saves)) return [];
-  // A member with a larger disk must be able to join.
+  // Files that this node has been unable to replace are included, so that a member with a larger disk can
+  // join.
   const stuck = hasState ? [] : deps.snapshots.stuckFiles;
   return [
     ...(bad.isPartial ? files!.byNumber.keys() : new Set(pages.map(({ file }) => file.number))),

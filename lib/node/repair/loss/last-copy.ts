@@ -46,9 +46,10 @@ interface Request {
 }
 
 /**
- * Saves the state of a follower before a snapshot with damaged pages replaces it. It may have the last copy of what they held.
- * No node can use that for a repair: the log that would tell whether the data has changed since is gone. An operator may know.
- * The entries that it has not applied are saved as they are: after a restart, it cannot tell which of them are committed.
+ * Saves the state of a follower before a snapshot with damaged pages replaces it, because the follower may
+ * have the last copy of their content. No node can use that copy for a repair: the log that would show
+ * whether the data has changed since is gone. An operator may know. Unapplied entries are saved as entries,
+ * because after a restart the follower cannot tell which of them are committed.
  */
 export class LastCopy {
   readonly #deps: LastCopyDeps;
@@ -105,7 +106,8 @@ export class LastCopy {
       return false;
     }
     if (options.runtime.now() < this.#dueMs) return false;
-    // Without the snapshot that it follows, a log makes no backup. An empty one would only raise hopes.
+    // Without the snapshot that it follows, a log yields no backup, and an empty backup would mislead the
+    // operator.
     const hasNoTail = (): boolean => files.damagedTail(core.snapshotMetaAt(0), core.term) === null;
     if (core.lastIndex === 0 && attempt(hasNoTail) === true) return true;
     void this.#save(files, path, last, offer);
@@ -125,7 +127,10 @@ export class LastCopy {
       : saved;
   }
 
-  /** What is in a file that is absent or cut short cannot be saved, and is of no use once the rest of the state has gone. */
+  /**
+   * Whether the snapshot must wait for an absent or truncated page file. The file's data cannot be saved now,
+   * and is useless once the rest of the state has been replaced.
+   */
   #awaitsFile(): boolean {
     const { options } = this.#deps;
     const nowMs = options.runtime.now();
@@ -137,13 +142,14 @@ export class LastCopy {
         'this node may have the last copy of data that is damaged ' +
         `on other nodes, so it does not catch up while ${obstacle}`;
       if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
-      // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
+      // When the file is back, its pages need time to be read again. The node may then no longer need the
+      // snapshot.
       this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
     }
     return nowMs < this.#awaited.untilMs;
   }
 
-  /** Names a file that is cut short, if this node needs what was behind its end. */
+  /** Describes a truncated page file, if this node needs records that were beyond its end. */
   #cutFile(): string | null {
     const page = [...this.#deps.state.pager.bad.all()].find(isCutShort);
     return page === undefined
@@ -163,7 +169,10 @@ export class LastCopy {
     );
   }
 
-  /** Snapshots may follow each other faster than a state is saved. A newer one with the same damage has lost nothing newer. */
+  /**
+   * Whether an earlier save covers this offer. Snapshots may arrive faster than a state can be saved, and a
+   * newer snapshot with the same damage has lost no further data.
+   */
   #hasSavedFor(offer: DamagedOffer): boolean {
     if (this.#request === null) return false;
     const { losses, saves } = this.#request;

@@ -19,14 +19,17 @@ const CHECK_FILE =
 /** Puts into words which pages no node has supplied, and why. */
 export class LossReports {
   readonly #deps: Pick<CommonDeps, 'options'>;
-  /** Pages that have been given up, and are not in the log yet. */
+  /** Pages that have been given up, and have not been reported to the logger yet. */
   readonly #untold: { readonly page: BadPage; readonly what: string; readonly text: string }[] = [];
 
   constructor(deps: Pick<CommonDeps, 'options'>) {
     this.#deps = deps;
   }
 
-  /** Returns the text for a page, and keeps a new one for the log. `others` is about the peers; null while the fault may pass. */
+  /**
+   * Returns the message for a page, and queues it for `tell` if it is new. `others` describes the peers'
+   * copies, and is null while the fault may be transient.
+   */
   note({ isHidden, page, place, store }: PageJob, others: string | null): string {
     const { id } = this.#deps.options;
     const what = store ? describePlace(store, place) : 'a page of the state machine';
@@ -40,7 +43,10 @@ export class LossReports {
     return text;
   }
 
-  /** A file that is cut short loses thousands of pages at once. That is one error, with a list. */
+  /**
+   * Logs the queued messages. A truncated file loses thousands of pages at once, which are reported as one
+   * error and a list.
+   */
   tell(): void {
     const { logger } = this.#deps.options;
     const all = this.#untold.splice(0);

@@ -93,7 +93,8 @@ export class LostCommands {
     this.#pauses = new PausedOperations(deps, pageRepair);
     const { state } = deps;
     state.whenFailed((status) => {
-      // A restored cluster repeats old refusals, although it may have the data.
+      // A restored cluster repeats old refusals, although it may have the data. Only a newly agreed refusal
+      // starts a pause.
       if (status !== Status.refused || state.refusals.agreed[0]?.index !== state.appliedIndex) return;
       this.#loaded = undefined;
       const blocker = this.#blocker;
@@ -124,7 +125,8 @@ export class LostCommands {
     if (this.#pageRepair.state === 'needs an operator')
       return { ...NOT_REPAIRED, message: this.#pageRepair.reason };
     const objection = this.#judge(bytes.subarray(start, end));
-    // This may be a retry, whose first copy is in the log and may yet run. Its client would never get the popped value.
+    // The command may be a retry whose first copy is in the log and may yet run. After a final refusal, its
+    // client would never get the value that the first copy pops.
     const isBehind = this.#pageRepair.isOutOfService || state.appliedIndex < core.termStartIndex;
     return objection?.status === Status.refused && isBehind ? NOT_CAUGHT_UP : objection;
   }
@@ -146,7 +148,7 @@ export class LostCommands {
   #damageOf(part: Askable): readonly Place[] {
     const { options, state } = this.#deps;
     const [{ changes }, now] = [state.pager.bad, options.runtime.now()];
-    // A disk error counts only if it persists.
+    // The list also expires with time, because a read error begins to count once it has persisted.
     if (changes !== this.#damage.changes || now >= this.#damage.untilMs) {
       const byPart = new Map<Askable, Place[]>();
       for (const { store, place } of this.#pageRepair.fetch.missing()) {
@@ -160,9 +162,11 @@ export class LostCommands {
   }
 
   /**
-   * Returns up to `most` committed commands that follow those at `offsets` of the entry `index`, and that the leader would now keep out.
-   * They were in the log before anybody knew of the loss, such as a take of each worker. All members have the entries up to `through`:
-   * in a cluster that is recovered from a shorter log, the refusals would hit other commands. Null: ask again.
+   * Returns up to `most` committed commands that follow the commands at `offsets` of the entry `index`, and
+   * that the leader would now reject. They entered the log before the loss was known, for example one take
+   * from each worker. The search ends at `through`, which all members have: in a cluster that is recovered
+   * from a shorter log, later refusals would hit other commands. Returns null if the caller must try again
+   * later.
    */
   repeatsOf(index: Index, offsets: readonly number[], through: Index, most: number): LoggedCommand[] | null {
     // A command whose page has no outcome yet would cost all nodes another rewind.
@@ -192,7 +196,10 @@ export class LostCommands {
     return repeats;
   }
 
-  /** Returns whether the records from the entry `first` on have been read. Without them, each repeat is refused by itself. */
+  /**
+   * Starts to read the records from the entry `first` on, and returns whether that has finished. If the read
+   * fails, each repeated command needs a separate refusal.
+   */
   #load(first: Index): boolean {
     const { cache, log } = this.#deps;
     if (cache.get(first) !== undefined) return true;

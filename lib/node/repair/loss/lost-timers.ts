@@ -14,7 +14,7 @@ const CHECK_MS = 200;
 const PAUSES = [1, 4, 16];
 const ALL_KEYS = { owner: 0, key: new Uint8Array(0), before: null };
 
-/** Pauses of one part that have followed each other. The times are the cluster's. */
+/** Consecutive pauses of one part's timers. The times are cluster time. */
 interface Series {
   /** An index into `PAUSES`. */
   readonly step: number;
@@ -26,16 +26,17 @@ interface Series {
 }
 
 /**
- * On the leader: narrows the pause of a part's timers to those of its lost keys, and renews that for as long as they are
- * lost. Then it ends the pause. A refused tick cannot say which keys it needed, because the pages of replicas differ. So this goes through the log.
- * A pause that it cannot narrow is prolonged if the tick after it has been refused, too.
+ * On the leader: narrows the pause of a part's timers to the timers of its lost keys, renews the pause while
+ * they are lost, and then ends it. These changes go through the log, because replicas have different pages,
+ * so a refused tick cannot say which keys it needed. A pause that cannot be narrowed is prolonged if the tick
+ * after it is refused too.
  */
 export class LostTimers {
   readonly #deps: DiscardDeps;
   readonly #pageRepair: RepairOutcomes;
   /** By the offset of a part's pause: what was proposed last, and when. */
   #proposed = new Map<number, { readonly crc: number; readonly atMs: number }>();
-  /** By the same offset. Followers keep it, too, since a refused tick changes the leader. */
+  /** By the same offset. Followers track the series too, because a refused tick causes a change of leader. */
   readonly #series = new Map<number, Series>();
   #dueMs = 0;
 
@@ -65,7 +66,8 @@ export class LostTimers {
         .map(({ place }) => rangeOf(place));
       const { at = -1, keyedAlike = [] } = poolsOf(machine)[0]?.timers ?? {};
       let ranges = own.filter(({ owner }) => keyedAlike.includes(owner));
-      // With all keys no timer could run, and `explain` must continue to say so.
+      // A range that covers all keys narrows nothing: no timer could run, and `explain` must continue to say
+      // so.
       const canNarrow =
         !ranges.some(hasAllKeys) && own.every(({ owner }) => owner !== at) && ranges.length > 0;
       const staysWide = !this.#isWhole(part) && (!canNarrow || ranges.length > MAX_RANGES);
@@ -78,7 +80,8 @@ export class LostTimers {
       }
       const frame = encodeDiscard({ namespace, part: machine.name ?? '', ranges, onlyPauses: true });
       const [crc, last] = [crc32(frame), before.get(offset)];
-      // If a tick was refused in spite of these ranges, they would only cause the next rewind.
+      // If a tick was refused in spite of these ranges, proposing them again at once would only cause another
+      // rewind.
       const isDue =
         last?.crc !== crc ||
         now - last.atMs >= (skipped === undefined && !staysWide ? PAUSE_MS : PAUSE_MS / 3);
@@ -92,7 +95,7 @@ export class LostTimers {
   #follow(): void {
     for (const { offset, untilMs } of this.#deps.state.timerPauses.list) {
       const [last, sinceMs] = [this.#series.get(offset), untilMs - PAUSE_MS];
-      // It has been renewed, or a rewind has brought back an earlier one.
+      // The same pause has been renewed, or a rewind has restored an earlier pause.
       if (last !== undefined && sinceMs < last.untilMs) last.untilMs = Math.max(last.untilMs, untilMs);
       else {
         const isInARow = last !== undefined && sinceMs < last.untilMs + PAUSE_MS;
@@ -107,7 +110,10 @@ export class LostTimers {
     }
   }
 
-  /** The end of a part's pause also ends that of all timers, which may be for other data. */
+  /**
+   * Whether the part has no bad pages. Ending its pause also ends a pause of all timers, so during such a
+   * pause no part may have any.
+   */
   #isWhole({ machine }: PagedPart): boolean {
     const { pager, timerPauses } = this.#deps.state;
     if (timerPauses.allUntilMs > 0) return pager.bad.isEmpty;

@@ -13,14 +13,16 @@ const MAX_PAUSES = 1000;
 type PausedOperationsDeps = Pick<CommonDeps, 'core' | 'options' | 'state'>;
 
 interface Pause {
-  /** A rewind makes a new object for the same record. */
+  /** Not the `BadPage` itself, because a rewind creates a new object for the same record. */
   readonly page: Pick<BadPage, 'address' | 'file'>;
   readonly untilMs: number;
-  /** The `repeatKeyOf` the command that has caused it. */
+  /** The `repeatKeyOf` of the command that caused the pause. */
   readonly command: string;
-  /** Whether it holds for all commands of the operation, and not only for repeats of that one. */
+  /** Whether the pause applies to all commands of the operation, and not only to repeats of that command. */
   readonly isWide: boolean;
-  /** `ReplicatedState.setAside` at that time. A job that has been set aside since may have cleared the way. */
+  /**
+   * `ReplicatedState.setAside` when the pause began. Parking a job since then may have removed the obstacle.
+   */
   readonly setAside: number;
 }
 
@@ -80,7 +82,10 @@ export class PausedOperations {
     return pause.isWide ? 'operation' : null;
   }
 
-  /** Is equal for a command and its repeats. Takes from one queue differ in their bytes, but get to the same job. */
+  /**
+   * Returns a key that is equal for a command and its repeats. Takes from one queue differ in their bytes,
+   * but reach the same job.
+   */
   repeatKeyOf(command: Uint8Array): string {
     return this.#deps.state.topicOf(command, 0, command.length) === null
       ? hashOf(command)
@@ -91,7 +96,7 @@ export class PausedOperations {
     const { state } = this.#deps;
     const end = command.length;
     const { machine, start } = descend(state.machine, LOSS, command, 0, end);
-    // A part with one number, such as BullMQ, has the name of the operation after it.
+    // A part with a single operation number, such as BullMQ, has the name of the operation after that number.
     const { ops } = machine as { readonly ops?: readonly [number, number] };
     const name = firstElements(command, start, ops !== undefined && ops[0] === ops[1] ? 2 : 1);
     const takes = askLoss(state.machine, 'takesJob', command, 0, end) === true;

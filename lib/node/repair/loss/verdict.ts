@@ -3,8 +3,8 @@ import type { RepairNotice } from '../../../../protocol/peer/peer-repair.ts';
 export type Verdict = 'refuse' | 'skip lost values' | 'wait';
 
 /**
- * Decides about a command in the log whose data no member can read, from what each of `members` knows. It is refused only if
- * none can have answered it. Skipping the body of a job changes no result.
+ * Decides about a logged command whose data no member can read, from the notices of `members`. The command is
+ * refused only if no member can have answered it. Skipping the body of a job changes no result.
  */
 export function verdictOf(members: readonly Pick<RepairNotice, 'canSkip' | 'unansweredThrough'>[]): Verdict {
   if (members.every(({ unansweredThrough = 0 }) => unansweredThrough > 0)) return 'refuse';

@@ -57,7 +57,7 @@ export function nameOfPlace(jobs: JobStore, range: LostRange, isValue: boolean):
   );
   if (typeof name === 'string') return name;
   if (!isValue && range.key.length === 0 && range.before === null) return content;
-  // The key tells one page from another.
+  // The key is included so that the operator can tell two pages of the map apart.
   return `a part of ${content}, at ${range.key.length === 0 ? 'the start' : quoted(range.key)}`;
 }
 
@@ -78,7 +78,7 @@ function nameOfJob(jobs: JobStore, map: KeyedMap, stored: Uint8Array): string | 
   return `${isJob ? '' : isNote ? 'the history of ' : 'the result of '}job ${key.id} in the queue ${queue}`;
 }
 
-/** Names the jobs at the ends of a page of keys. Returns null if the map has other keys. */
+/** Names the jobs at both ends of a page's key range. Returns null if the map's keys do not identify jobs. */
 function nameOfJobs(jobs: JobStore, { owner, key, before }: LostRange, content: string): string | null {
   const { waiting, ranked, delayed, taken, failed, results, extras, records } = jobs.tables;
   if (![waiting, ranked, delayed, taken, failed, results, extras, records].includes(jobs.store.maps[owner]!))
@@ -87,7 +87,7 @@ function nameOfJobs(jobs: JobStore, { owner, key, before }: LostRange, content: 
   return `${content} from ${from} up to ${before === null ? 'the last one of all queues' : nameOfBound(jobs, before)}`;
 }
 
-/** The bound of a page is as short as can be, and goes on with zeros. */
+/** A page boundary may be a truncated key, so it is padded with zeros. */
 function nameOfBound(jobs: JobStore, bound: Uint8Array): string {
   const [key, name] = [new JobKey(), new ByteWriter(64)];
   key.bytes.set(bound.subarray(0, KEY_END - JOB_AT), JOB_AT);

@@ -8,8 +8,9 @@ import { State } from '../queue-head.ts';
 import { ASIDE_MS, HELD_MS } from '../successors.ts';
 
 /**
- * A waiting job that cannot be read would fail every take of its queue. It is delayed until `ASIDE_MS` instead, with its key,
- * its group and its damaged body. When it can be read again, it returns to its place.
+ * Parks waiting jobs that cannot be read, because each would fail every take of its queue. A parked job is
+ * delayed until `ASIDE_MS`, and keeps its key, its group and its damaged body. When it can be read again, it
+ * returns to its place.
  */
 export class JobSiding implements Siding {
   readonly #jobs: JobStore;
@@ -67,7 +68,10 @@ export class JobSiding implements Siding {
     return this.#jobs.read(this.#job, state);
   }
 
-  /** The jobs of a dropped queue are removed in steps. */
+  /**
+   * Whether the job's queue exists. The jobs of a dropped queue remain for a while, because they are removed
+   * in steps.
+   */
   #hasQueue(key: Uint8Array): boolean {
     return this.#jobs.names.find(key, 0, 4);
   }

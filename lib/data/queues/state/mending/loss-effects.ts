@@ -7,7 +7,10 @@ import { QUEUE_BYTES } from './loss.ts';
 
 const MAX_NAMED = 20;
 
-/** Says what an operator must see to after the discard of a range, besides lost jobs; null if there is nothing. */
+/**
+ * Describes what an operator must check after the discard of a range, besides lost jobs; null if there is
+ * nothing.
+ */
 export function effectOfLoss(jobs: JobStore, range: LostRange): string | null {
   const { tables } = jobs;
   const map = jobs.store.maps[range.owner]!;

@@ -3,7 +3,7 @@ import type { KeyedEntry } from '../../../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { get48 } from '../../../../machine/shared/due-times.ts';
 
-/** Each key of most maps begins with the number of its queue, and goes on with an id. */
+/** In most maps, a key is the number of its queue followed by an ID. */
 export const QUEUE_BYTES = 4;
 
 /** What a discard has taken out of the maps of a store. */
@@ -25,7 +25,10 @@ export class Loss {
     return this.#overlaps(map, key, Buffer.concat([key, Uint8Array.of(0)]));
   }
 
-  /** Only for a map whose keys begin with the number of a queue. */
+  /**
+   * Whether the discard covers any key of `queue` in `map`. Only for a map whose keys begin with a queue
+   * number.
+   */
   touches(map: KeyedMap, queue: number): boolean {
     return this.#overlaps(map, prefixOf(queue), prefixOf(queue + 1));
   }
@@ -44,7 +47,10 @@ export function prefixOf(queue: number): Buffer {
   return prefix;
 }
 
-/** Visits the entries of a queue. A cursor reads past the cache, where a lookup would keep its page until the command ends. */
+/**
+ * Visits the entries of a queue. A cursor bypasses the cache, whereas a lookup would keep its page in memory
+ * until the command ends.
+ */
 export function* entriesOf(map: KeyedMap, queue: number): Generator<KeyedEntry> {
   const cursor = map.cursor({ from: prefixOf(queue), before: prefixOf(queue + 1) });
   while (cursor.next()) yield cursor.entry;

@@ -10,13 +10,14 @@ import { JOB_AT, KEY_END, type NameIndex } from '../job-key.ts';
 import { State } from '../queue-head.ts';
 
 /**
- * Lets an entry run without the bodies that cannot be read (`MachineContext.skipsLostValues`). What happens to a job depends
- * only on its key and its size, so a replica that has the body gets to the same state.
+ * Lets an entry be applied without the job bodies that cannot be read (`MachineContext.skipsLostValues`).
+ * What happens to a job depends only on its key and its size, so a replica that has the body reaches the same
+ * state.
  */
 export class LostBodies {
   context: Pick<MachineContext, 'skipsLostValues' | 'withholdAnswer'> | null = null;
   readonly #keys: NameIndex;
-  /** What the last `read` has failed for. */
+  /** The bad page on which the last `read` failed; null if it succeeded. */
   #page: BadPage | null = null;
   #isWithheld = false;
 
@@ -35,7 +36,8 @@ export class LostBodies {
     this.#page = tryReading(map.memory.pool.pager, () => map.entry.copyValue(cleared(job.body)));
     if (this.#page === null) return (job.hasBody = true);
     const body = cleared(job.body);
-    // The length of its reason decides how many notices fit into an answer, so no replica may know it.
+    // A failed job's body cannot be skipped while another replica may still read it: the length of its reason
+    // decides how many notices fit into an answer, so the replicas would diverge.
     if (job.state === State.failed && !isGoneForGood(this.#page))
       return (job.hasBody = map.get(body, job.key.bytes, JOB_AT, KEY_END));
     if (job.isKeyed) {
@@ -46,12 +48,18 @@ export class LostBodies {
     return false;
   }
 
-  /** Called for a body that goes into an answer. Replicas must answer alike, so it does not matter whether this one has it. */
+  /**
+   * Called for a body that goes into an answer. A long body is withheld even if it can be read here, because
+   * all replicas must answer alike.
+   */
   answer({ body }: JobCursor): void {
     if (this.areSkipped && isLongValue(KEY_END, 0, body.position)) this.#isWithheld = true;
   }
 
-  /** Returns the status of the take whose answer begins at `start`. A wrapper of the machine must not see blank values either. */
+  /**
+   * Returns the status of the take whose answer begins at `start`. A withheld answer is erased, so that a
+   * wrapper of the machine never sees a blank body.
+   */
   endAnswer(out: ByteWriter, start: number): number {
     if (!this.#isWithheld) return Status.ok;
     this.#isWithheld = false;
@@ -66,7 +74,9 @@ export class LostBodies {
     return isGoneForGood(this.#page!) && isLongValue(KEY_END, 0, job.body.position - job.valueAt);
   }
 
-  /** Makes the blank body that a job has got in `map` unreadable, like the one that it has replaced. */
+  /**
+   * Marks the blank body that a job has received in `map` as unreadable, like the body that it has replaced.
+   */
   lose({ key }: JobCursor, map: KeyedMap): void {
     const { longValues, pool } = map.memory;
     map.find(key.bytes, JOB_AT, KEY_END);

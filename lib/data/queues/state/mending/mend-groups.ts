@@ -13,8 +13,9 @@ import type { Found } from './mend-jobs.ts';
 type Counts = Record<'waiting' | 'taken' | 'jobs', number>;
 
 /**
- * Counts the jobs of each group of the cursor's queue, and lines the groups up anew. `rates`: see `mendTimers`. Returns
- * false if limits of the queue or of a group may be lost.
+ * Recounts the jobs of each group of the cursor's queue, and rebuilds the order in which the groups take
+ * turns. `rates` is the result of `mendTimers`. Returns false if limits of the queue or of a group may be
+ * lost.
  */
 export function mendGroups(
   jobs: JobStore,

@@ -12,15 +12,18 @@ import { entriesOf, idIn, idOf, Ids, type Loss, prune, QUEUE_BYTES } from './los
 
 const OWN_MAPS = ['waiting', 'ranked', 'delayed', 'taken', 'failed', 'results', 'schedules'] as const;
 
-/** What a queue still has. */
+/** The IDs that a queue still has in each map after a discard. */
 export interface Found extends Record<(typeof OWN_MAPS)[number] | 'claimed', Ids> {
   /** Jobs with a group or a priority that are not in the order of their group. */
   readonly unranked: Iterable<number>;
-  /** Jobs that wait for another job, or for its key, which is gone. */
+  /** Jobs that wait for another job, or for that job's key, although that job is gone. */
   readonly stranded: Iterable<number>;
 }
 
-/** Removes what refers to lost jobs of the cursor's queue, and rebuilds what its other jobs have lost. */
+/**
+ * Removes all references to lost jobs of the cursor's queue, and rebuilds the lost index entries of its
+ * remaining jobs.
+ */
 export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   const { tables } = jobs;
   const { key } = job;
@@ -51,7 +54,7 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   }
   const ranks = prune(tables.ranks, queue, (id, entry) => {
     if (!ranked.has(id) || extras.has(id)) return ranked.has(id);
-    // The rank has the group and the priority, too.
+    // The job's extras are lost, but its rank also holds the group and the priority.
     const rank = readRank(entry);
     read(id);
     Object.assign(job.extras, rank).write();
@@ -102,7 +105,10 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   return { ...own, claimed, unranked, stranded };
 }
 
-/** Lets the pager evict what has been looked up, which would otherwise stay until the discard ends. Opens the queue again. */
+/**
+ * Lets the pager evict the pages that have been looked up, which would otherwise stay in memory until the
+ * discard ends. Then reopens the cursor's queue.
+ */
 export function evict(jobs: JobStore, job: JobCursor): void {
   jobs.store.pool.pager?.maintain();
   jobs.openQueueOf(job);
@@ -118,7 +124,10 @@ function makePlain({ tables: { ranked, waiting } }: JobStore, { key: { bytes } }
   waiting.entry.page.setUint16(waiting.entry.headAt, tries);
 }
 
-/** Lists the jobs with keys, and the schedules, that are not among the `named`. Both begin with their name. */
+/**
+ * Restores the index entries of keyed jobs and schedules that are not among the `named`. Their bodies begin
+ * with the key or name.
+ */
 function mendNames(jobs: JobStore, { key }: JobCursor, named: Ids, schedules: Ids): void {
   const { tables } = jobs;
   for (const map of [tables.waiting, tables.ranked, tables.delayed, tables.taken, tables.schedules])
@@ -133,7 +142,10 @@ function mendNames(jobs: JobStore, { key }: JobCursor, named: Ids, schedules: Id
     }
 }
 
-/** Dissolves the pairs that have lost a job, and completes those that have lost a link. Returns their jobs. */
+/**
+ * Dissolves each pair of a taken job and its successor that has lost a job, and restores the lost links of
+ * the others. Returns the jobs of the remaining pairs.
+ */
 function mendPairs(
   { successors }: JobStore,
   { key }: JobCursor,

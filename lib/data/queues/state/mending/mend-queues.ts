@@ -14,9 +14,9 @@ import { mendGroups } from './mend-groups.ts';
 import { mendTimers, timersOf } from './mend-timers.ts';
 
 /**
- * Gives up lost keys, and makes all that is left agree again. A job goes only if its own entry is among the keys: counts,
- * timers and indexes follow from the jobs, and are rebuilt. A queue that has lost settings is paused, because it would
- * otherwise run without its limits.
+ * Discards lost keys, and makes the remaining data consistent again. A job is removed only if its own entry
+ * is among the keys: counts, timers and indexes are derived from the jobs, and are rebuilt. A queue that has
+ * lost settings is paused, because it would otherwise run without its limits.
  */
 export function discardAndMend(
   jobs: JobStore,
@@ -42,7 +42,7 @@ export function discardAndMend(
     const lacksMaxRuns = loss.touches(tables.queueRuns, queue) || loss.touches(tables.jobRuns, queue);
     if (!isWhole || lacksMaxRuns || (job.queue.hasRules && loss.touches(tables.pausedGroups, queue)))
       job.queue.setStat(Stat.isPaused, 1);
-    // These moves keep all else in step, so they come last.
+    // `moves.retry` updates counts, timers and groups, so it must run after they have been repaired.
     for (const id of found.stranded) {
       job.key.id = id;
       jobs.readAny(job);
@@ -52,7 +52,10 @@ export function discardAndMend(
   recountTakes(jobs);
 }
 
-/** If a range is just the lost notes of a job, empties them and returns true. The head beside them has the job's group. */
+/**
+ * If a range covers only the lost notes of one job, empties them and returns true. The entry stays, because
+ * its head has the job's group.
+ */
 function emptyNotes({ extras, store }: JobStore, { owner, key, before }: LostRange): boolean {
   const isValue = before !== null && before.length === key.length + 1 && key.length === KEY_END - JOB_AT;
   if (store.maps[owner] !== extras || !isValue) return false;
@@ -60,7 +63,11 @@ function emptyNotes({ extras, store }: JobStore, { owner, key, before }: LostRan
   return true;
 }
 
-/** Heads and names each have what the other has lost. Jobs that have lost both are kept in a queue `lost-NUMBER`. */
+/**
+ * Repairs the list of queues. `queues` maps each name to a head with the queue's number, and `names` maps the
+ * number back to the name, so each map can be rebuilt from the other. Jobs whose queue is lost from both are
+ * kept in a queue named `lost-NUMBER`.
+ */
 function mendList(jobs: JobStore, loss: Loss): void {
   const { queues, names, dropped } = jobs;
   const head = new QueueHead();

@@ -15,7 +15,10 @@ interface Timers {
   readonly timesMs: number[];
 }
 
-/** Returns the timers of these queues. The map has them by time, so one pass serves all. */
+/**
+ * Returns the timers of these queues. The map is ordered by time and not by queue, so one pass collects them
+ * all.
+ */
 export function timersOf(jobs: JobStore, queues: readonly number[]): Map<number, Timers> {
   const byQueue = new Map(queues.map((queue): [number, Timers] => [queue, { ids: [], timesMs: [] }]));
   jobs.timers.review();
@@ -29,8 +32,8 @@ export function timersOf(jobs: JobStore, queues: readonly number[]): Map<number,
 }
 
 /**
- * Leaves the cursor's queue a timer for each of its jobs that needs one, and no other. Returns how many attempts count
- * towards each rate, by the id of its timers.
+ * Gives each job of the cursor's queue the timer that it needs, and deletes the timers of lost jobs. Returns
+ * how many attempts count towards each rate limit, by timer ID.
  */
 export function mendTimers(
   jobs: JobStore,
@@ -68,7 +71,7 @@ export function mendTimers(
     schedules.replan(key);
   }
 
-  // The failed jobs are put in order anew, in steps.
+  // The order of the failed jobs is cleared here, and rebuilt later in steps.
   prune(tables.failedOrder, key.queue, () => false);
   if (jobs.policies.find(key) === null) return rates;
   const policy = jobs.policies.open(key);

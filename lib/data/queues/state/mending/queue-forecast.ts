@@ -16,12 +16,16 @@ import { Head, State } from '../queue-head.ts';
 import { readIfWaiting } from './waiting-damage.ts';
 import { readOriginal } from '../attempts/original-job.ts';
 
-/** The next job of a queue comes after all its others, and so on the same page as this one. */
+/**
+ * Stands for the ID of a queue's next job. Both sort after all existing jobs of the queue, so they fall on
+ * the same page.
+ */
 const NEXT_ID = JOB_IDS_END - 1;
 
 /**
- * Reads what a command would certainly read, and changes nothing (`LossHandling.reads`). Of a take it knows only the first job, and it leaves out
- * the keys that a job frees by failing. Bodies come last, because a command in the log can do without them, but not without a page of keys.
+ * Reads what a command would certainly read, and changes nothing (`LossHandling.reads`). For a take, it
+ * covers only the first job. It omits the keys that a job frees by failing. Bodies are read last, because a
+ * logged command can do without a body, but not without a page of keys.
  */
 export class QueueForecast {
   readonly #jobs: JobStore;
@@ -67,7 +71,7 @@ export class QueueForecast {
     }
   }
 
-  /** The same for an `advance` that the calendar has just computed. */
+  /** Like `read`, for an `advance` that the calendar has just computed. */
   readAdvance(queue: Text, name: Text, lastMs: number, addsJob: boolean): void {
     const [jobs, job] = [this.#jobs, this.#job];
     if (!jobs.findQueue(job, queue)) return;
@@ -152,7 +156,7 @@ export class QueueForecast {
     if (!this.#isTaken(command.id.number, command.token.number) || op === QueueOp.progress) return;
     if (op === QueueOp.extend && extras.isCancelled) return;
     this.#leave();
-    // These record the attempt or its lease, and look for the take even if the table is empty.
+    // These commands record the attempt or its lease, and look up the take even if the table is empty.
     const isRecorded = op === QueueOp.ack ? command.value.isGiven : command.unstarted.number !== 1;
     if (isRecorded) jobs.takes.find(job.token);
     if (op === QueueOp.extend) {

@@ -7,8 +7,8 @@ import type { JobStore } from '../job-store.ts';
 import { Head } from '../queue-head.ts';
 
 /**
- * Reads a damaged place, and so throws, if it has waiting jobs of the cursor's queue. Which take gets to them depends on groups,
- * priorities and the takes in flight, so all are held up.
+ * Reads a damaged place, and therefore throws, if it holds waiting jobs of the cursor's queue. Which take
+ * reaches those jobs depends on groups, priorities and the takes in flight, so all takes are rejected.
  */
 export function readIfWaiting({ store, tables }: JobStore, { key, queue }: JobCursor, place: Place): void {
   const map = store.maps[place.owner];

@@ -12,14 +12,14 @@ import { slotKey, type Store, type Tables } from '../store.ts';
 
 export type Call = readonly [name: unknown, inputs: readonly unknown[]];
 
-/** Where the commands that can take a job have their time and their consumer. */
+/** For each command that can take a job: the positions of the time and the consumer among its inputs. */
 const TAKING = new Map<unknown, readonly [atMs: number, consumer: number]>([
   ['take', [0, 1]],
   ['complete', [2, 6]],
   ['fail', [2, 7]],
   ['postpone', [2, 5]],
 ]);
-/** These begin with the id of a job, and read its row. */
+/** The commands whose first input is a job ID, and that read that job's row. */
 const OF_ONE_JOB = new Set<unknown>([
   'complete',
   'fail',
@@ -32,22 +32,34 @@ const OF_ONE_JOB = new Set<unknown>([
 const OTHERS = new Set<unknown>(['add', 'extendLocks', 'batch', 'runStaged']);
 /** A take in flight may come from a worker whose clock is ahead. */
 const SKEW_MS = 60_000;
-/** Without its row, nothing says where a job is. It is looked for among so many more than a command takes. */
+/**
+ * If rows or lists are damaged, a job's position is unknown. The forecast then reads this many jobs more than
+ * the command takes.
+ */
 const IN_FLIGHT_JOBS = 256;
 
-/** Returns the calls in the command `bytes[start, end)` of this name; none if it has no forecast, or makes no sense. */
+/**
+ * Returns the calls in the command `bytes[start, end)`, which is named `name`; none if it has no forecast, or
+ * is malformed.
+ */
 export function callsIn(name: string | null, bytes: Uint8Array, start: number, end: number): Call[] {
   if (!TAKING.has(name) && !OF_ONE_JOB.has(name) && !OTHERS.has(name)) return [];
   const input = listOf(listOf(decoded(bytes, start, end))[2]).slice(1);
   return name === 'batch' ? listOf(input[0]).map(callOf) : [[name, input]];
 }
 
-/** The name of a staged call is in the state. */
+/**
+ * Whether a call may take a job. A staged call counts, because its name is stored in the state and unknown
+ * here.
+ */
 export function mayTake([name, inputs]: Call): boolean {
   return name === 'runStaged' || Array.isArray(inputs[TAKING.get(name)?.[1] ?? -1]);
 }
 
-/** Reads what the calls need whether or not they take a job. It counts on in `queue`, so `store` must not be saved. */
+/**
+ * Reads what the calls need whether or not they take a job. It advances the counters in `queue`, so `store`
+ * must not be saved.
+ */
 export function readCertain(store: Store, queue: QueueRecord, given: readonly Call[]): void {
   for (const [name, [first]] of given.map((each) => unstaged(store, each))) {
     const ids = name === 'extendLocks' ? listOf(first) : OF_ONE_JOB.has(name) ? [first] : [];
@@ -132,7 +144,7 @@ function readFamily(store: Store, queue: QueueRecord, [id]: Call[1]): void {
     isLinked(store, parent, Standing.processed, job.key);
 }
 
-/** Reads the keys of the first job that an end removes. */
+/** Reads the keys of the first job that the `retention` limit removes when this job completes or fails. */
 function readRetired(store: Store, queue: QueueRecord, list: List, [id]: Call[1], retention: unknown): void {
   const [count] = listOf(retention);
   if (typeof count !== 'number' || !isId(id)) return;
@@ -141,14 +153,20 @@ function readRetired(store: Store, queue: QueueRecord, list: List, [id]: Call[1]
   if (job !== undefined) store.tables.contents.longBytes(slotKey(job));
 }
 
-/** A slot that is a hash begins with a zero byte, and all others with the name of their queue. */
+/**
+ * Whether a place may hold jobs of the queue. A hashed slot begins with a zero byte, and any other slot with
+ * the name of its queue.
+ */
 function mayBeOf({ name }: QueueRecord, { key, before, span }: Place): boolean {
   const last = span === null ? before : key;
   const isBelow = last !== null && Buffer.from(name).compare(last) > 0;
   return (key[0] ?? 0) === 0 || (!isBelow && Buffer.from(`${name};`).compare(key) > 0);
 }
 
-/** Commands in flight may bring any job to the front that has not ended, and is not delayed for long. */
+/**
+ * Reads the content of each job at `place` that commands in flight may move to the front: any unfinished job
+ * that is not delayed beyond `untilMs`.
+ */
 function readUnfinished(store: Store, queue: QueueRecord, place: Place, untilMs: number): void {
   const { contents, lists } = store.tables;
   for (const [key, [, list, position]] of rowsAt(store.tables, place)) {
@@ -166,7 +184,7 @@ function* rowsAt({ jobs }: Tables, { key, before, span }: Place): Generator<[str
   const row = span === null ? undefined : jobs.get(text);
   if (row !== undefined) yield [text, row];
   if (span !== null) return;
-  // The bound of a page may end within a character.
+  // A page boundary may end within a multi-byte character.
   for (const entry of jobs.entries({ from: text.replace(/\ufffd$/, '') })) {
     if (before !== null && Buffer.from(entry[0]).compare(before) >= 0) return;
     yield entry;

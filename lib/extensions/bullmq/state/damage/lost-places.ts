@@ -40,7 +40,7 @@ function nameOfJob(stored: Uint8Array): string | null {
   const match = /^(.*):([^:]*)\0(.)(\d*)$/s.exec(key) ?? /^([^:]*):([^:]*):()(.*)$/s.exec(key);
   if (match === null) return null;
   const [prefix, queue, digits, id] = match.slice(1) as [string, string, string, string];
-  // The bound of a page is as short as can be.
+  // A page boundary may be a truncated key, so the number is padded with zeros.
   const job = digits === '' ? JSON.stringify(id) : (id || '1').padEnd(digits.charCodeAt(0) - 0x30, '0');
   return `job ${job} in the BullMQ queue ${JSON.stringify(prefix === 'bull' ? queue : `${prefix}:${queue}`)}`;
 }

@@ -8,8 +8,8 @@ import { replaceNextJob } from '../scheduling.ts';
 import { Lease, slotKey, type Store, type Tables } from '../store.ts';
 
 /*
- * What follows a discard of lost keys. A job goes if its row or its content is among them. Lists, counts, links and timers
- * follow from the jobs, and are rebuilt.
+ * Repairs the state after a discard of lost keys. A job is removed if its row or its content is among them.
+ * Lists, counts, links and timers are derived from the jobs, and are rebuilt.
  */
 
 /**
@@ -47,8 +47,8 @@ function readListKey(key: string): { list: List; name: string; place: string } {
 }
 
 /**
- * Removes the places of lost jobs and schedulers. Returns the keys of the others that are `hashed`, since only a place has
- * their ids, and those of the jobs that were `gone` before they ended.
+ * Removes the list entries of lost jobs and schedulers. Returns `hashed`, the remaining slots that are
+ * hashes, whose IDs only a list entry records; and `gone`, the keys of the unfinished jobs that were lost.
  */
 function pruneLists(
   { lists, contents, schedulers }: Tables,
@@ -69,7 +69,10 @@ function pruneLists(
   return { hashed, gone };
 }
 
-/** Gives each job and scheduler its place, and removes the halves of jobs. */
+/**
+ * Restores the list entry of each job and scheduler, and removes the jobs that have lost their row or their
+ * content.
+ */
 function relist(tables: Tables, listed: ReadonlySet<string>, inStore: InStore): void {
   const { jobs, contents, lists, schedulers } = tables;
   const place = (key: string, id: string): unknown => lists.has(key) || lists.set(key, id);
@@ -84,7 +87,7 @@ function relist(tables: Tables, listed: ReadonlySet<string>, inStore: InStore): 
       const job = store.jobAt(key.replace(/\0./s, ':'))!;
       if (contents.has(key)) place(listPrefix(job.queue, job.state!) + job.place, job.id);
       else {
-        // It has no place any more, and is not counted again.
+        // `pruneLists` has removed the job from its list, so `erase` must not change that list's count.
         job.state = null;
         store.erase(job);
       }
@@ -99,7 +102,9 @@ function relist(tables: Tables, listed: ReadonlySet<string>, inStore: InStore): 
 
 type Tally = Pick<QueueRecord, 'counts' | 'lastId' | 'places'>;
 
-/** Sets the lengths of all lists. A queue's row and its settings each have what the other has lost. */
+/**
+ * Recounts all lists. A queue's row and its settings overlap, so whichever is lost is rebuilt from the other.
+ */
 function recount(
   { lists, settings, events }: Tables,
   known: ReadonlySet<string>,
@@ -128,14 +133,16 @@ function recount(
       const queue = store.queue(name);
       queue.counts.splice(0, Infinity, ...counts);
       queue.isChanged = true;
-      // Without its limits, a queue must not run.
+      // A queue whose settings and row are both lost is paused, because it would otherwise run without its
+      // limits.
       if (loss.has('settings', name))
         configure(store, queue, known.has(name) ? settingsIn(queue) : [['paused', '1']]);
       if (known.has(name)) return;
       queue.lastId = Math.max(queue.lastId, lastId);
       queue.places = places;
       configure(store, queue, []);
-      // Their numbers would begin again, so later events must have later times.
+      // The event numbers restart with the new row, so later events must have later times than the old
+      // events.
       for (const key of events.keys({ prefix: `${name}\0` })) {
         queue.eventMs = Math.max(queue.eventMs, numberAt(key, name.length + 1) + 1);
         events.delete(key);
@@ -154,14 +161,20 @@ function settingsIn(queue: QueueRecord): [name: string, value: string][] {
   return Object.entries(numbers).flatMap(([name, number]) => (number < 0 ? [] : [[name, String(number)]]));
 }
 
-/** Only the worker of a scheduler's next job advances it, so without that job it would never fire again. */
+/**
+ * Replaces the lost next job of each scheduler. Only that job's worker advances the scheduler, which would
+ * otherwise never fire again.
+ */
 function mendSchedulers({ lists }: Tables, gone: ReadonlySet<string>, inStore: InStore): void {
   const places = [...lists.entries({ prefix: String(List.schedulers) })];
   for (const [key, id] of places)
     inStore((store) => replaceNextJob(store, store.queue(readListKey(key).name), id, (job) => gone.has(job)));
 }
 
-/** Links children again, fails each parent of a child that is gone, and empties the shelves of lost jobs. */
+/**
+ * Restores lost links to children, fails each parent of a lost child, and deletes the links and logs of lost
+ * jobs.
+ */
 function mendFlows({ lists, children, logs, leases }: Tables, lacksLinks: boolean, inStore: InStore): void {
   const eachJob = (prefix: string, visit: (store: Store, job: JobRecord) => void): void => {
     for (const [key, id] of lists.entries({ prefix })) {
@@ -194,13 +207,16 @@ function mendFlows({ lists, children, logs, leases }: Tables, lacksLinks: boolea
       job.state === List.waitingChildren && lacksLinks && !hasChild(store, job, Standing.unprocessed);
     if (gone.length > 0 || isStranded) abandon(store, job, 'a child was lost with damaged data');
   });
-  // A job that is added again with the same id would inherit these.
+  // A job that is added again with the same ID would otherwise inherit the lost job's children and logs.
   for (const table of [children, logs])
     for (const key of table.keys())
       if (!shelves.has(key.slice(0, key.length - afterSlot(key).length))) inStore(() => table.delete(key));
 }
 
-/** A slot that is a hash, and the shelf of a generation, begin with a zero byte. All end with one. */
+/**
+ * Returns the part of a key after its slot or shelf. Both end with a zero byte, and a hashed slot or a
+ * generation's shelf also begins with one.
+ */
 function afterSlot(key: string): string {
   return key.slice(key.indexOf('\0', 1) + 1);
 }

@@ -28,11 +28,15 @@ import { checkRun, patrol, relist, retake } from './lost-runs.ts';
 import { repeatedly } from '../repeatedly.ts';
 
 /*
- * Each run that is running has a job in the queue of the runs, and each that has ended has one in the other queue. Anybody
- * can drop a queue or discard a job, so the workers compare these numbers, and add the jobs that are missing.
+ * Each running run has a job in the queue of the runs, and each ended run has a job in the upkeep queue.
+ * Anybody can drop a queue or discard a job, so the workers compare the numbers of runs and jobs, and add the
+ * missing jobs.
  */
 
-/** Counting goes through the keys, so it is rarer with many runs: for a million, every four minutes. */
+/**
+ * The pause between two counts, per run, because counting scans the keys. A million runs are counted every
+ * four minutes.
+ */
 const MS_PER_RUN = 0.25;
 const AT_ONCE = 500;
 const CHECKED_AT_ONCE = 20;
@@ -49,7 +53,7 @@ export function watchJobs(context: WorkerContext): () => void {
   return repeatedly(context, async (isOver) => {
     await mendIfAsked(store);
     while (await planRemovals(store)) if (isOver()) return;
-    // A lost page seldom has only one run.
+    // A lost page usually holds several runs, so one lost head starts a check of all runs.
     if (await checkNext(isOver)) await call(store.calls, Queues.push, mend, undefined);
     if (isOver() || runtime.now() < countAtMs) return;
     const { runs, lacksJobs } = await compare(store);
@@ -58,7 +62,10 @@ export function watchJobs(context: WorkerContext): () => void {
   });
 }
 
-/** While many runs start and end, the numbers may not show that one job is missing. */
+/**
+ * Starts a repair if `Deployed.lacksJobs` is set. While many runs start and end, the counts may not reveal a
+ * single missing job.
+ */
 async function mendIfAsked(store: RunStore): Promise<void> {
   const { entries } = await store.page<Deployed>(CODE_KEY, undefined, 1, LOCAL);
   if (entries[0]?.value.lacksJobs !== true) return;
@@ -72,7 +79,10 @@ async function mendIfAsked(store: RunStore): Promise<void> {
   });
 }
 
-/** Adds the jobs for which there was no room when their runs were deleted. Resolves to whether more are missing. */
+/**
+ * Adds the removal jobs for which there was no room when their runs were deleted. Resolves to whether more
+ * are missing.
+ */
 async function planRemovals(store: RunStore): Promise<boolean> {
   const { entries, more } = await store.page(REMOVING, undefined, AT_ONCE, LOCAL);
   if (entries.length === 0) return false;
@@ -86,7 +96,10 @@ async function planRemovals(store: RunStore): Promise<boolean> {
   return more;
 }
 
-/** Runs start and end meanwhile, so the jobs are counted before and after them. A false alarm costs only a needless `mend`. */
+/**
+ * Compares the numbers of runs and jobs. Runs start and end meanwhile, so the jobs are counted before and
+ * after the runs. A false alarm costs only a needless repair.
+ */
 async function compare(store: RunStore): Promise<{ runs: number; lacksJobs: boolean }> {
   const queues = [store.name, upkeepName(store.workflow)].map((name) => new JobQueue(store.calls, name));
   const statuses = (): Promise<(QueueStatus | undefined)[]> =>
@@ -111,8 +124,8 @@ function openJobs(status: QueueStatus | undefined): number {
 }
 
 /**
- * Goes through a page of the lists, and after those through the ids that are taken. A push without `debounce` does nothing for
- * a run that has its job.
+ * Checks one page of the run lists or, once those are done, of the taken IDs, and pushes each listed run's
+ * job. A push without `debounce` does nothing for a run that still has its job.
  */
 export async function mendRuns(context: WorkerContext, job: Job, after: string | undefined): Promise<void> {
   const { store } = context;

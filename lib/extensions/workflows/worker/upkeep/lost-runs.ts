@@ -27,12 +27,18 @@ const AT_ONCE = 100;
 const MIN_ROUND_MS = 60_000;
 /** A patrol takes at most a hundredth of the time, also with long journals and many children. */
 const REST_FACTOR = 100;
-/** One that took longer has mostly waited for an outage to end. */
+/** Limits the rest, because a patrol that took so long has mostly waited for an outage to end. */
 const MAX_REST_MS = 600_000;
-/** They only raise a suspicion, which a transaction or the run's job confirms. */
+/**
+ * Local reads are sufficient: they only raise a suspicion, which a transaction or the run's job then
+ * confirms.
+ */
 const LOCAL = { level: 'local' } as const;
 
-/** Returns a function that checks the next runs, unless it is too early. That resolves to whether one had lost its head. */
+/**
+ * Returns a function that checks the next runs, unless it is too early. The function resolves to whether any
+ * run had lost its head.
+ */
 export function patrol(context: WorkerContext): (isOver: () => boolean) => Promise<boolean> {
   const { store } = context;
   const { runtime } = store.calls;
@@ -51,7 +57,10 @@ export function patrol(context: WorkerContext): (isOver: () => boolean) => Promi
   };
 }
 
-/** Brings to light what a listed run has lost. Resolves to whether that was its head. */
+/**
+ * Checks a listed run for lost data, and wakes it or replaces its head if any is lost. Resolves to whether
+ * its head was replaced.
+ */
 export async function checkRun(
   context: WorkerContext,
   { key }: Pick<Entry, 'key'>,
@@ -79,13 +88,17 @@ export function passOver(error: unknown): undefined {
   return undefined;
 }
 
-/** Lists a run again whose id is taken, and checks it if it had lost that entry or its head. */
+/**
+ * Restores the list entry of a run whose ID is taken, and checks the run if it had lost that entry or its
+ * head.
+ */
 export async function relist(context: WorkerContext, id: string): Promise<void> {
   const key = await context.store
     .edit(id, async (edit) => {
       const [head, taken] = await Promise.all([edit.readAnyHead(), edit.map.get(edit.keys.taken)]);
       if (typeof taken !== 'number' || head?.isRemoved === true) return undefined;
-      // Nothing tells whether a run that has lost both had ended, so it counts as running, and fails.
+      // If a run has lost both its list entry and its head, nothing tells whether it had ended. It counts as
+      // running, and fails.
       const keys = (head ? [head] : RUN_STATES.map((state) => ({ state, startedMs: taken }))).map((one) =>
         listKey(id, one),
       );
@@ -111,16 +124,21 @@ async function lacksChild(store: RunStore, id: string, head: Head, query?: Query
   for await (const children of openChildren(store, id, head, query))
     for (const child of children) {
       const { head: own } = await child.store.head(child.id, new RunKeys(child.id), query);
-      // A child that has ended may have no worker left to say so.
+      // A child that has ended may have no worker left to notify its parent, so only a running child is
+      // certainly fine.
       if (isChildOf(own, child.parent) && own!.state === 'running') continue;
-      // A run may never receive the end of a child, which then expires. Each patrol would write to an idle cluster.
+      // A run may leave a child's end unread in its inbox, and the child then expires. That is no loss, and
+      // treating it as one would make each patrol write to an idle cluster.
       const end = `${new RunKeys(id).inbox}child/${child.parent.place}`;
       if ((await store.page(end, undefined, 1, query, false)).entries[0]?.key !== end) return true;
     }
   return false;
 }
 
-/** Makes a head from the entry of a list, so that the run can be seen and removed, and keeps its id until then. */
+/**
+ * Rebuilds a lost head from the run's list entry, so that the run can be inspected and removed, and keeps its
+ * ID until then.
+ */
 async function replaceHead(context: WorkerContext, id: string, key: string): Promise<boolean> {
   const { store } = context;
   const state = stateInList(key);
@@ -140,7 +158,7 @@ async function replaceHead(context: WorkerContext, id: string, key: string): Pro
     if (state !== 'running') edit.map.put(edit.keys.head, head);
     else {
       failRun(context, edit, id, head, await edit.map.get(edit.keys.input), { endedMs: store.wallNow() });
-      // That job becomes its failed one.
+      // The job that wakes the run becomes the run's failed job.
       edit.wake(head);
     }
     return true;
