@@ -3,8 +3,8 @@ import { type ErrorCode, messageOf } from '../../protocol/errors.ts';
 import type { InvariantCode } from '../core/invariant.ts';
 
 /**
- * Why a node has stopped by itself. It is a `CordwoodError`, unless a bug in this package is the reason: the code is then
- * that of the violated invariant, or `INTERNAL`.
+ * The failure that stopped a node. It is a `CordwoodError`, unless a bug in this package is the reason: the
+ * code is then that of the violated invariant, or `INTERNAL`.
  */
 export interface NodeFailure extends Error {
   readonly code: ErrorCode | InvariantCode | 'INTERNAL';

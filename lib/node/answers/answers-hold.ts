@@ -5,7 +5,10 @@ import { descend } from '../../machine/router.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { CommandCheck, NodeHold, RequestRefusal } from '../holds/node-hold.ts';
 
-/** Clients retry this, because most differences end within moments, when the faulty node stops or fetches another state. */
+/**
+ * Clients retry this refusal, because most differences end within moments, when the faulty node stops or
+ * fetches another state.
+ */
 const DIVERGED: RequestRefusal = {
   status: Status.busy,
   message:

@@ -10,8 +10,8 @@ export interface ConfirmedEntriesDeps extends Pick<CommonDeps, 'core' | 'log'> {
 }
 
 /**
- * Knows the entries with which this node has done the same as a leader that answered clients. For those, it can stand in
- * for that leader while it is down.
+ * Tracks the entries for which this node's result equals that of a leader that answered clients. This node
+ * can vouch for those results while that leader is down.
  */
 export class ConfirmedEntries {
   readonly #deps: ConfirmedEntriesDeps;
@@ -32,7 +32,10 @@ export class ConfirmedEntries {
     return (effectsExchange.agreed.get(this.#leaders.get(core.termAt(index)) ?? 0) ?? 0) >= index;
   }
 
-  /** Whether `peer` has made this entry as the leader, after its first, so that it may have answered it. */
+  /**
+   * Whether `peer` created this entry as the leader, after the first entry of its term, and so may have
+   * answered it.
+   */
   wasLedBy(peer: NodeId, index: Index): boolean {
     const { core } = this.#deps;
     const term = core.termAt(index);

@@ -10,13 +10,19 @@ export interface DisputeFacts {
   /** The peer had another sum while it led, and went silent before it said more. This node has answered nothing since. */
   readonly differsFromSilentLeader: boolean;
   readonly runsSameVersion: boolean;
-  /** This node runs a version of the machine that has not begun, and its leader does not do as it does. */
+  /**
+   * This node runs a machine version that is not activated yet, and no leader with that version shares its
+   * result.
+   */
   readonly isAheadAlone: boolean;
   /** A majority of the voters has done one and the same thing, and this node another. */
   readonly isOutvoted: boolean;
   /** A third node has done yet another thing with the same entry, as happens if a command stores a clock. */
   readonly allDiffer: boolean;
-  /** The entry is one that this process has missed, and it has not agreed with a leader yet. */
+  /**
+   * The entry was committed while this node was down, and the node has not agreed with a leader since it
+   * started.
+   */
   readonly wasMissed: boolean;
   /** The peer leads, and a voter is down that may have answered the entry. */
   readonly isLeaderOnlyWitness: boolean;
@@ -26,7 +32,7 @@ export interface DisputeFacts {
   readonly isPeerConfirmed: boolean;
   /** The peer leads, and the voters that are down have not led since the entry was made, so they cannot have answered it. */
   readonly isLeaderUnopposed: boolean;
-  /** It leads, and has begun to answer. */
+  /** This node leads, and has begun to answer clients. */
   readonly isLeader: boolean;
 }
 
@@ -45,7 +51,7 @@ export type Verdict = 'stay' | 'pause' | 'repair' | 'stop' | 'undecidable';
  */
 export function verdictOf(facts: DisputeFacts): Verdict {
   const { answeredBy, runsSameVersion, isOutvoted, wasMissed, isLeader } = facts;
-  // A leader's results are what clients get, so its successors must not go on from others.
+  // Clients get the leader's results, so its successors must not continue from different ones.
   if (facts.differsFromSilentLeader) return 'repair';
   if (answeredBy === 'own') return 'stay';
   // No state is better than another, and replicas that fetched one after each command could never take over.
@@ -58,9 +64,10 @@ export function verdictOf(facts: DisputeFacts): Verdict {
   if (wasMissed && runsSameVersion && facts.isLeaderOnlyWitness) return 'repair';
   if (answeredBy === null && !(runsSameVersion ? isOutvoted : facts.isAheadAlone)) return 'stay';
   if (isLeader) return 'stop';
-  // A node that was down for its upgrade cannot help meeting entries of the old code.
+  // A node that was down for its upgrade has to apply entries that the old code answered, so it is repaired,
+  // not stopped.
   if (wasMissed) return 'repair';
-  // If it is not the odd one out, its stop might cost the cluster its majority.
+  // Unless this node is outvoted, stopping it might cost the cluster its quorum.
   return runsSameVersion && !isOutvoted ? 'repair' : 'stop';
 }
 

@@ -24,7 +24,7 @@ export class UncheckedTails {
   readonly #deps: UncheckedTailsDeps;
   /** Oldest first. */
   #tails: readonly TermTail[];
-  /** Those of the snapshot that is arriving. */
+  /** The tails of the snapshot that is being received. */
   #offered: readonly TermTail[] = [];
   /** Set while the file of tails is kept because it could not be read. Its tails end at this entry or before. */
   #unreadThrough: Index | null;
@@ -116,7 +116,8 @@ export class UncheckedTails {
   }
 
   #store(tails: TermTail[]): void {
-    // The oldest are from when the missing member left, and must outlast any number of elections.
+    // Drop tails from the middle. The oldest date from when the missing member left, and must outlast any
+    // number of elections.
     tails.splice(MAX_TAILS / 2, tails.length - MAX_TAILS);
     this.#tails = tails;
     if (this.#unreadThrough === null) this.#deps.answerRecorder?.storeTails(tails);

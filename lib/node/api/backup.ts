@@ -108,7 +108,8 @@ export class Backups {
       if (removal !== null) throw new CordwoodError('NO_LEADER', removal);
       try {
         await this.#deps.readRouter.barrier({ deadlineMs, signal: stop });
-        // In a cluster that is restored from this state, the refusals would hit other commands.
+        // In a cluster restored from this state, the pending refusals would apply to unrelated commands at
+        // the same indexes.
         if ((state.refusals.recorded.commands.at(-1)?.index ?? 0) > state.appliedIndex)
           throw new CordwoodError(
             'BUSY',
@@ -171,7 +172,7 @@ export class Backups {
     // A caller that gave up may never ask for the next piece.
     signal?.addEventListener('abort', close);
 
-    /** The views must not be read once they are released, which can happen whenever the reader has its turn. */
+    /** The views must not be read once they are released, which can happen at any `yield`. */
     const check = (): void => {
       throwIfAborted(signal);
       if (!isOpen) throw new CordwoodError('CLOSED', 'the backup is closed');
@@ -232,7 +233,10 @@ async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: 
   for (const rest of encoder.finish().bytes) yield copyOf(rest);
 }
 
-/** Locks can skip a damaged page, in a format of its own. That is used only once the page is lost. */
+/**
+ * Returns a view, or fails with `BUSY` if a damaged page may still be repaired. The locks can skip such a
+ * page by using a special format, but that is allowed only once the page is lost.
+ */
 function usualViewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
   const [view, missed] = state.pager.bad.watch(() => viewOf(state, namespace));
   if (missed === null || missed.missing?.isLost === true) return view;

@@ -30,7 +30,7 @@ interface JoiningNodesDeps {
 /** The fields of an introduction that only the autopilot of a replica gives. */
 export type AddedAnswer = Pick<Introduction, 'mayLeave' | 'isSettled' | 'stopped' | 'reached'>;
 
-/** Is told of a request for an introduction, and may add to the answer. */
+/** Receives each request for an introduction, and may add fields to the answer. */
 type RequestListener = (request: IntroduceRequest) => AddedAnswer;
 
 /** Time between two announcements of a node that waits to be added. */
@@ -83,8 +83,8 @@ export class JoiningNodes {
   }
 
   /**
-   * Resolves when every waiting node has had the time to announce itself. People start a node and ask for its place at
-   * once.
+   * Resolves when every waiting node has had time to announce itself. Operators often start a node and try to
+   * add it at once.
    */
   async complete(): Promise<void> {
     const { runtime } = this.#parts;

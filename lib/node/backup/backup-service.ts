@@ -22,16 +22,21 @@ import { LeaderTerm } from './leader-term.ts';
 import { OwnLog } from './own-log.ts';
 import { Troubles } from './troubles.ts';
 
-/** Beyond the interval, data may wait this long before it is a warning, and before it is a problem. */
+/**
+ * How long data may stay unshipped before a warning (in addition to the interval), and before a problem is
+ * reported.
+ */
 const LATE_MS = 10_000;
 const STOPPED_MS = 300_000;
-/** How often a leader notes on its disk whether data has waited that long. */
+/** How often a leader records on its disk whether the backup is lagging. */
 const NOTE_MS = 5_000;
 /** How often a follower asks the store, while it keeps log that it could drop. */
 const PEEK_MS = 10_000;
-/** The same until it has found the history, which a new cluster has in a moment. */
+/**
+ * Replaces `PEEK_MS` until the follower has found the history, which a new cluster creates within moments.
+ */
 const FIRST_PEEK_MS = 250;
-/** By then, a leader that ships to the same place has begun a history there. */
+/** A follower that finds no history after this long assumes that the leader ships to a different place. */
 const UNSEEN_MS = 60_000;
 const FINDING = 'finding the position at which to continue the backup';
 const BESIDE_DATA =
@@ -51,7 +56,10 @@ class BackupService implements NodeService {
   readonly #claims: ClaimKeeper | null;
   readonly #memory: LagMemory;
   readonly #stopped = new AbortController();
-  /** Those of this term and of earlier ones that are finishing. Each resolves to whether all was shipped. */
+  /**
+   * The shipments of this term, and of earlier terms that are finishing. Each resolves to whether everything
+   * was shipped.
+   */
   readonly #shipments = new Set<Promise<boolean>>();
   #leader: LeaderTerm | null = null;
   #writer: HistoryWriter | null = null;
@@ -61,10 +69,16 @@ class BackupService implements NodeService {
   #knownIndex: Index = 0;
   /** The term of the last entry that this node has seen in the store as a follower. */
   #seenTerm: Term = 0;
-  /** The term of the leader that this node follows, and by when that must have shipped its first entry. */
+  /**
+   * The term of the leader that this node follows, and the time by which that leader must have shipped its
+   * first entry.
+   */
   #followed = { term: 0, dueMs: Infinity };
   #nextPeekMs = 0;
-  /** It grows while the store makes no progress, as when the leader has no backup set. */
+  /**
+   * The pause between a follower's checks of the store. It grows while the backup makes no progress, as when
+   * the leader has no backup configured.
+   */
   #peekPauseMs = FIRST_PEEK_MS;
   /** The history that is known to have this node's `Source`. */
   #marked: string | null = null;
@@ -130,7 +144,10 @@ class BackupService implements NodeService {
     }
   }
 
-  /** A leader with other settings knows of no fault. Settings change only with a restart, so one look in each term is enough. */
+  /**
+   * Whether a follower should check that its leader ships at all: a leader with different backup settings
+   * reports no fault. Settings change only with a restart, so one check in each term is enough.
+   */
   #isLeaderOverdue(nowMs: number): boolean {
     const { leader, role, term } = this.#node.core;
     if (role === 'leader' || leader === 0 || term <= this.#seenTerm) return false;
@@ -221,7 +238,7 @@ class BackupService implements NodeService {
     this.#leader = leader;
     this.#behindSinceMs = this.#memory.lag?.sinceMs ?? this.#node.clock.read();
     void this.#noteLags(leader);
-    // It repeats whatever fails, and rejects only when the term is over.
+    // `#ship` retries every failure, and rejects only when the term is over.
     const shipment = this.#ship(leader)
       .catch(() => false)
       .then((isShipped) => {
@@ -290,7 +307,8 @@ class BackupService implements NodeService {
         'backup: the current backup history cannot be continued, so a new history starts with a base snapshot',
       );
       if (leader === this.#leader) this.#writeWith(null);
-      // Two clusters that leave one history must not drive each other through ever new ones at full speed.
+      // Pause, so that two clusters that share a history cannot force each other to start new histories in a
+      // tight loop.
       await pause(runtime, leader.settings.intervalMs, leader.ended);
       find = async () => {
         if (why !== SHARED) await endRest(leader, history);
@@ -365,7 +383,7 @@ class BackupService implements NodeService {
         if (standing.is !== 'own') continue;
         this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
         this.#seenTerm = standing.head.term;
-        // Not only what this node knows to be committed: it may be cut off from the leader.
+        // Include pieces beyond this node's commit index: the node may be cut off from the leader.
         const shipped = Math.max(standing.head.index, pieces.at(-1)?.index ?? 0);
         if (this.#leader === null && shipped >= (this.#memory.lag?.index ?? Infinity)) this.#memory.clear();
         if (this.#marked !== history.name) await markFollower(repository, history, this.#node);

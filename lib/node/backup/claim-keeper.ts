@@ -50,7 +50,7 @@ export class ClaimKeeper {
     if (this.#claim === null || !isShipped) return;
     const limit = new AbortController();
     const cancel = this.#node.runtime.timer(CLAIM_POLL_MS, () => limit.abort());
-    // Without it, the successor only waits a little longer.
+    // A failed release is harmless: the successor only waits a little longer.
     await new Claims(this.#repository.with({ signal: limit.signal }))
       .release(this.#claim)
       .then(cancel, cancel);

@@ -19,7 +19,7 @@ export async function shipClockReadings(
   let timeMs = clock.read();
   let clocks = await leader.persist(TASK, RETRY_MS, signal, () => Clocks.all(repository, history));
   for (;;) {
-    // The change came after the previous look, so the reading has that time.
+    // Any change happened after the previous check, so the reading gets the time of that check.
     const reading = { timeMs, wallMs: Math.max(0, Math.round(timeMs - wallClocks.offsets().clusterMs)) };
     timeMs = clock.read();
     if (Math.abs(reading.wallMs - wallTimeOf({ clocks }, reading.timeMs)) >= CLOCK_STEP_MS) {

@@ -52,7 +52,7 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
     ]);
     const twins = sources.filter(({ incarnation }) => incarnation === own.incarnation);
     hasShipped ||= twins.length > 0 && bases.length > 0;
-    // Its first base was never completed. It says nothing against an older one.
+    // A history whose first base was never completed is not compared, and does not rule out an older history.
     const standing = bases.length === 0 ? null : await log.compare(pieces, bases, claim);
     if (standing?.is === 'foreign') continue;
     const isCopy = twins.some(({ place }) => place !== own.place);
@@ -87,8 +87,9 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
 }
 
 /**
- * Whether a history has a command as done that the cluster has since undone for lost data. A restore would run all later entries
- * on another state than they have met, and acknowledgements of jobs, for example, would fail.
+ * Whether a history records a command as applied that the cluster has since refused because its data is lost.
+ * A restore would apply all later entries to a different state, and job acknowledgements, for example, would
+ * fail.
  */
 async function hasUndone(
   { ended, node, repository }: LeaderTerm,
@@ -109,7 +110,8 @@ async function hasUndone(
     const inPiece = known.filter(({ index }) => piece.first <= index && index <= piece.index);
     return inPiece.length > (piece.refusals ?? 0);
   }
-  // The first base has it. A refusal ends its leader's term.
+  // No piece has the entry, so the first base covers it. A refusal ends its leader's term, so only a head of
+  // that same term predates the refusal.
   return head.term === node.core.termAt(last.index);
 }
 
@@ -130,13 +132,17 @@ export async function beginHistory(
   const whose = { cluster: clusterTagOf(node.clusterId), isEncrypted: repository.keyId !== null };
   const history = newHistory(whose, after, node.clock.read(), node.runtime.random());
   await markSource(leader, history);
-  // From here on, every later leader sees this history. Otherwise two lines could begin, as if of two clusters.
+  // Confirm leadership after the marker is written, so that every later leader sees this history. Otherwise
+  // two lines could begin, as if they belonged to two clusters.
   await leader.confirm();
   await recordOrigins(repository, history, descent);
   return { history, head: null, claim };
 }
 
-/** Takes back the last sign of a history that this very cluster cannot continue, as after an outage of the store. */
+/**
+ * Withdraws the "resting" sign of life of a history that this cluster cannot continue, as after an outage of
+ * the store.
+ */
 export async function endRest({ repository }: LeaderTerm, history: History): Promise<void> {
   const extent = await extentOf(repository, history);
   if (extent?.isResting === true)
@@ -144,8 +150,8 @@ export async function endRest({ repository }: LeaderTerm, history: History): Pro
 }
 
 /**
- * Notes a follower's directory in a history, unless that knows the node. Otherwise a copy of all volumes would pass for the
- * original whenever a node leads it that has never led here.
+ * Records a follower's directory in a history, unless the history already lists the node. Otherwise a copy of
+ * all volumes would pass for the original whenever its leader is a node that has never led the original.
  */
 export async function markFollower(
   repository: Repository,

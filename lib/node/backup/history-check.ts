@@ -9,14 +9,18 @@ import type { Index } from '../../core/types.ts';
 const MIN_PIECE_WEIGHT = 64 << 10;
 
 /**
- * A base is due when its log weighs as much as it does. With a third of its bytes, a restore still takes no longer than from a
- * file: that is read twice more, but log is written, checked and replayed at little more than half the speed of a base.
+ * The restore cost of a byte of log, in bytes of a base. A new base is due when the log costs as much as the
+ * base, that is, at a third of its size. A restore then takes no longer than one from a file: a file is read
+ * two more times, but the log is written, checked and replayed at little more than half the speed of a base.
  */
 export const LOG_BYTE_WEIGHT = 3;
 /** Log below this weight is replayed in seconds, however small the base is. */
 export const MIN_WEIGHT_FOR_BASE: number = 128 << 20;
 
-/** Returns what a piece adds to the time of a restore, in bytes of a base. An idle cluster's add nothing. */
+/**
+ * Returns what a piece adds to the time of a restore, in bytes of a base. The pieces of an idle cluster add
+ * nothing.
+ */
 export function weightOf(piece: Piece): number {
   return hasCommands(piece) || hasDigests(piece)
     ? Math.max(LOG_BYTE_WEIGHT * piece.bytes, MIN_PIECE_WEIGHT)

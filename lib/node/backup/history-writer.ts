@@ -27,27 +27,43 @@ import { describeOthers } from './lineage.ts';
 import { layoutOfLeader } from './restore-advice.ts';
 
 const MAX_PIECE_BYTES = 16 << 20;
-/** A piece takes at most this share of the memory. Two are under way, each with its packed and its encrypted copies. */
+/**
+ * A piece takes at most this share of the memory. Two pieces are in progress at a time, each with its packed
+ * and its encrypted copies.
+ */
 const PIECE_SHARE = 1 / 128;
-/** A piece of this share of the largest does not wait for the interval. The log gives less than is asked for at the end of a segment. */
+/**
+ * A piece that reaches this share of the maximum size counts as full, so the next one does not wait for the
+ * interval. The share is below 1 because a read of the log ends early at the end of a segment.
+ */
 const FULL_SHARE = 1 / 4;
-/** A leader that has shipped nothing for this long says so, once. Otherwise its silence would pass for its end. */
+/**
+ * A leader that has shipped nothing for this long writes one sign of life. Otherwise a restore would take its
+ * silence for the end of the cluster.
+ */
 export const REST_MS = 15_000;
 const HOUR_MS = 3_600_000;
-/** How often a busy leader looks whether its base is there. It costs one request; the whole check is hourly. */
+/**
+ * How often a busy leader checks that its base still exists. That costs one request; the full check is
+ * hourly.
+ */
 export const LOOK_MS = 60_000;
 /** Longest pauses between attempts. A base costs much more than a piece. */
 const PIECE_RETRY_MS = 1_000;
 const BASE_RETRY_MS = 60_000;
 
 /**
- * The leader does not read objects back, so even an unchanged base is replaced after this time: it may have been altered.
- * That is for each GiB, so that an idle cluster makes no more than three requests an hour for it.
+ * The leader does not read objects back, so even an unchanged base is replaced after this time: it may have
+ * been altered. The time is per GiB of the base, so that an idle cluster makes no more than three requests an
+ * hour for it.
  */
 export const OLDEST_BASE_MS: number = 7 * DAY_MS;
 /** Up to this size, a user's machine gets a base whenever its code may have changed. */
 const CHEAP_BASE_BYTES = 64 << 20;
-/** A successor waits only a few seconds for the node that it replaces. */
+/**
+ * The time limit for the final base at shutdown. A successor waits only a few seconds for the node that it
+ * replaces.
+ */
 export const LAST_BASE_MS = 2_000;
 
 /** A piece that is ready for its upload. It was cut at `cutMs`, when the log ended at `last`. */
@@ -81,7 +97,10 @@ export class HistoryWriter {
   readonly #upkeepBell: Bell;
   #whyLeft: string | null = null;
   #hasBase: boolean;
-  /** Pieces are of no use before the first base. They go ahead only of a large one, which the log may not outlast. */
+  /**
+   * Whether pieces are uploaded yet. They are useless before the first base, so they start early only if that
+   * base is large: the log might be compacted before its upload ends.
+   */
   #shipsPieces: boolean;
   /** Since when a committed entry has waited, on the cluster's clock; null if none does. */
   #waitingSinceMs: number | null;
@@ -143,7 +162,7 @@ export class HistoryWriter {
       this.#keepUp(),
       this.#images.shipJournals(this.#left.signal, this.#ended.signal),
     ];
-    // They repeat whatever fails, and reject only when they are stopped.
+    // The loops retry every failure, and reject only when they are stopped.
     await Promise.allSettled(loops);
     if (this.#leader.settings.restoreIfEmpty && this.#hasBase && !this.#left.signal.aborted)
       await this.#leaveRestorable().catch(() => undefined);
@@ -152,7 +171,10 @@ export class HistoryWriter {
     return this.#whyLeft;
   }
 
-  /** A node without a lasting disk takes the only other copy with it, so no later leader could make up for lost objects. */
+  /**
+   * Checks before stopping that the backup can be restored, and uploads a base if not. A node on an ephemeral
+   * disk takes the only other copy with it, so no later leader could replace lost objects.
+   */
   async #leaveRestorable(): Promise<void> {
     const base = (await Bases.all(this.#repository, this.history)).at(-1);
     const why =
@@ -167,7 +189,10 @@ export class HistoryWriter {
     await this.#shipBase(why, this.#left.signal);
   }
 
-  /** It does for the successor what the last snapshot does on a disk: code that has changed finds nothing to replay. */
+  /**
+   * Uploads a final base, so that a successor with changed code has nothing to replay. The snapshot at
+   * shutdown does the same on a disk.
+   */
   async #tryLastBase({ bytes }: Base): Promise<void> {
     const { logger, runtime } = this.#leader.node;
     const over = new AbortController();
@@ -195,13 +220,19 @@ export class HistoryWriter {
     return checkRestorable(repository, this.history, base, lastIndex);
   }
 
-  /** Uploads succeed in a folder or a bucket that somebody has emptied, and are of no use there. */
+  /**
+   * Whether the base is missing or reported as damaged. Uploads still succeed after somebody has emptied the
+   * folder or bucket, but they are useless without a base.
+   */
   async #lacksBase(repository: Repository): Promise<boolean> {
     const base = (await Bases.all(repository, this.history)).at(-1);
     return base === undefined || base.index < (this.base?.index ?? 0) || this.#isReported(repository, base);
   }
 
-  /** The node that has reported it could not start, so this one may go on serving for a long time. */
+  /**
+   * Whether another node has reported `base` as damaged. That node could not start, so this one may continue
+   * to serve for a long time.
+   */
   async #isReported(repository: Repository, base: Base): Promise<boolean> {
     if (!this.#leader.settings.restoreIfEmpty) return false;
     return new Claims(repository).hasDamageReport({ number: this.claim }, base);
@@ -332,7 +363,10 @@ export class HistoryWriter {
     return isFull;
   }
 
-  /** Such a base only saves time. While the log is far ahead, it would take from the uploads that prevent a gap. */
+  /**
+   * Whether the log has grown enough for a new base. Such a base only shortens a restore, so it waits while
+   * pieces are backed up: it would take bandwidth from the uploads that prevent a gap.
+   */
   get #isOutgrown(): boolean {
     return this.#next === null && this.#weight >= Math.max(this.base!.bytes, MIN_WEIGHT_FOR_BASE);
   }
@@ -349,7 +383,7 @@ export class HistoryWriter {
         : null;
     if (base.gaps && state.pager.bad.isEmpty)
       return 'the last base snapshot has gaps, and no data is lost now';
-    // The next release may lack the old behaviour.
+    // The program's next release may no longer be able to replay the entries of the old version.
     if (versionsIn(state.features) !== this.#baseVersions)
       return 'a new version of the state machine was activated';
     // After a restart from a snapshot, code may differ without a new version. Then no code can replay the whole log.
@@ -359,11 +393,15 @@ export class HistoryWriter {
     return ageMs >= this.#periodMs ? 'the last base snapshot is old' : null;
   }
 
-  /** It runs only after a piece and when the cluster falls idle, and then makes one request an hour. */
+  /**
+   * Checks the backup, uploads bases and deletes expired objects. It runs only after a piece and when the
+   * cluster falls idle, and then makes one request an hour.
+   */
   async #keepUp(): Promise<void> {
     const leader = this.#leader;
     const { clock, runtime } = leader.node;
-    // The first base may go on after the term, or a program that runs for a moment would leave no backup.
+    // The upload of the first base may continue after the term. Otherwise a short-lived program would leave
+    // no backup.
     if (!this.#hasBase) await this.#shipBase('this history has no base snapshot yet', this.#left.signal);
     const { signal } = this.#ended;
     const repository = leader.repository.with({ signal });
@@ -387,7 +425,8 @@ export class HistoryWriter {
       const hasNewVersion = versionsIn(leader.node.state.features) !== this.#baseVersions;
       this.#isUpkeepDue = why !== null && (this.#isOutgrown || hasNewVersion);
       const nowMs = Math.min(clock.read(), runtime.wallNow());
-      // Not repeated until it works: a bucket may forbid deletions, and bases must go on.
+      // A failed deletion is not retried here: a bucket may forbid deletions, and that must not block new
+      // bases.
       await deleteExpired(repository, this.history, nowMs, leader.settings.keepMs).then(
         () => leader.troubles.succeeded(DELETING),
         (error: unknown) => signal.aborted || leader.troubles.failed(DELETING, error),
@@ -461,7 +500,7 @@ function versionsIn(features: readonly string[] = []): string {
   return features.filter(isVersion).sort().join();
 }
 
-/** The one reason for leaving a history after which that goes on. */
+/** The only reason for leaving a history after which another writer continues that history. */
 export const SHARED = 'a copy of this cluster writes to the same backup history';
 const REPORTED = 'another node could not read the backup';
 const CHECKING = 'checking the backup';

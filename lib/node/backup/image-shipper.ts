@@ -21,9 +21,9 @@ const APPLY_MS = 10_000;
 
 /** What happens while a base is written. */
 export interface BaseEvents {
-  /** The state after this entry has been captured. */
+  /** Called when the state after this entry has been captured. */
   readonly taken: (mark: Mark, features: readonly string[] | undefined) => void;
-  /** So much of it has been read. */
+  /** Called with the number of bytes of the state that have been read so far. */
   readonly read: (bytes: number) => void;
 }
 
@@ -59,7 +59,7 @@ export class ImageShipper {
     const index = state.appliedIndex;
     const whyEarly = this.#whyEarly();
     if (whyEarly !== null) throw new CordwoodError('BUSY', whyEarly);
-    // All in one turn, so that they show the same moment.
+    // Capture all of these in one turn, so that they describe the same moment.
     const meta = core.snapshotMetaAt(index);
     const takenMs = this.#takenMs();
     const version = services.backupVersion();
@@ -103,7 +103,8 @@ export class ImageShipper {
   /** Returns why the node must apply more entries before a base; null if it need not. */
   #whyEarly(): string | null {
     const { core, state } = this.#leader.node;
-    // They would also hit other commands, in a cluster that is restored to a time before them.
+    // In a cluster restored to an earlier point, these pending refusals would apply to unrelated commands at
+    // the same indexes.
     if (state.refusals.recorded.commands.some(({ index }) => index > state.appliedIndex))
       return 'this node has not yet applied the log entries that contain refused commands';
     const isCompacted = state.appliedIndex <= core.prevIndex || core.installing;
@@ -112,7 +113,9 @@ export class ImageShipper {
       : null;
   }
 
-  /** Being early is no fault: it happens after a start or a snapshot, and passes by itself. */
+  /**
+   * Waits until a base may be taken. The wait is normal after a start or a snapshot, and ends automatically.
+   */
   async #awaitEntries(signal: AbortSignal): Promise<void> {
     const { loop } = this.#leader.node;
     this.#leader.proposeEmpty();
@@ -130,7 +133,7 @@ export class ImageShipper {
       const version = services.backupVersion();
       const isChanged = version !== null && version !== this.#shippedVersion;
       if (isChanged) this.journalDueMs ??= clock.read();
-      // The partial copy of a new member would take the place of its predecessor's whole one.
+      // A new member's partial copy of the journal must not supersede the previous leader's complete copy.
       const ships = isChanged && !services.isBackupPartial();
       if (ships) {
         bytes = await leader.persist('uploading the CRDTs', 5_000, signal, () =>
@@ -170,7 +173,7 @@ export class ImageShipper {
     }
   }
 
-  /** The time is part of an image's name, so no two get the same. */
+  /** Returns a unique time for an image, because the time is part of its name. */
   #takenMs(): number {
     const { clock, state } = this.#leader.node;
     return (this.lastTakenMs = Math.max(clock.read(), state.timeMs, this.lastTakenMs + 1));

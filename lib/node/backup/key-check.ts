@@ -37,7 +37,7 @@ export async function hasKeyOf(repository: Repository, history: History, base: B
   } catch (error) {
     if (!CordwoodError.is(error)) throw error;
     if (error.code === 'WRONG_KEY') return false;
-    // A new base mends that.
+    // A damaged base is no key problem: a new base replaces it.
     if (error.code !== 'BACKUP_DAMAGED') throw error;
   }
   return true;

@@ -1,6 +1,9 @@
 import type { Lag, LagFile } from '../../log/directory/lag-file.ts';
 
-/** A store that is merely slow moves the lag with each piece, and that is not worth a sync. */
+/**
+ * A smaller change of the lag is not saved. A slow store changes the lag with each piece, which is not worth
+ * an fsync.
+ */
 const SAVED_STEP_MS = 60_000;
 
 /**

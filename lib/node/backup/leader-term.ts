@@ -50,7 +50,7 @@ export class LeaderTerm {
 
   /** Returns the refusals among entries that have been applied; null if they are no longer known. */
   refusalsIn(first: Index, last: Index): LoggedCommand[] | null {
-    // The state forgets the latest ones at a rewind, until a snapshot has them.
+    // Merge all lists: the state forgets the latest refusals at a rewind, until a snapshot has them.
     const { agreed, amended, recorded, unsaved } = this.node.state.refusals;
     if (first <= Math.max(recorded.forgottenIndex, unsaved.forgottenIndex)) return null;
     return unionOf(recorded.commands, [unsaved.commands, agreed, ...amended.values()].flat()).filter(

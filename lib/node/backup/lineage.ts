@@ -18,7 +18,10 @@ export interface Descent {
   readonly isChosen: boolean;
 }
 
-/** Records what a new history is to each of the others. It has no base before that is complete. */
+/**
+ * Records the relation of a new history to each of the others. The history gets no base until that is
+ * complete.
+ */
 export async function recordOrigins(
   repository: Repository,
   history: History,

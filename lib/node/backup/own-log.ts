@@ -8,14 +8,14 @@ import type { CommonDeps } from '../common-deps.ts';
 export type Standing =
   /** Its last entry, `head`, is one of this log. */
   | { readonly is: 'own'; readonly head: Mark; readonly claim: number }
-  /** It ends before this log begins. Nothing can be compared, and nothing speaks against it. */
+  /** The history ends before this log begins, so nothing can be compared, and no conflict is known. */
   | { readonly is: 'behind' }
   /** It has entries that this log never had. */
   | { readonly is: 'foreign' };
 
 /** A search for the last piece first goes this many entries back. */
 const FIRST_STEP = 1024;
-/** So many pieces beyond the end of this log say enough. */
+/** A listing stops after this many pieces beyond the commit index: more would not change the result. */
 const MOST_BEYOND = 1000;
 const POLL_MS = 2;
 

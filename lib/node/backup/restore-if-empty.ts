@@ -31,7 +31,10 @@ const STOP_PREDECESSOR =
   'If the previous node is still running, shut it down cleanly, which uploads a new base snapshot';
 const BY_HAND =
   "create this node's data directory with cordwood restore --id, and start the node with the same settings";
-/** These errors speak of the command's options, which a node does not have. */
+/**
+ * Advice to append to restore errors, whose messages name options of `cordwood restore` that a node does not
+ * have.
+ */
 const ADVICE: Readonly<Record<ObstacleKind, string>> = {
   severalHistories:
     'That option exists only for cordwood restore, not for a node: ' +
@@ -46,8 +49,8 @@ const ADVICE: Readonly<Record<ObstacleKind, string>> = {
 
 /**
  * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
- * continues the history, so it needs no new base, and clients of its predecessor go on. A store that does not answer
- * fails the start, after minutes if it only throttles: it is not an empty one.
+ * continues the history, so it needs no new base, and clients of its predecessor continue. A store that does not answer
+ * fails the start, after minutes if it only throttles: it must not be mistaken for an empty store.
  *
  * @throws CordwoodError what `findRestorePoint` throws; `SUPERSEDED`, `UNSUPPORTED`, `INCOMPATIBLE_VERSION`
  */
@@ -111,7 +114,10 @@ export async function restoreIfEmpty(
   }
 }
 
-/** A node that could not restore, because of a wrong key or a damaged object, must not stop the one that is serving. */
+/**
+ * Checks that the restore can succeed before the claim is taken. A node that cannot restore, because of a
+ * wrong key or a damaged object, must not stop the node that is serving.
+ */
 async function checkBeforeClaim(
   repository: Repository,
   latest: Claim | null,
@@ -193,7 +199,10 @@ async function latestPoint(repository: Repository): Promise<RestorePoint | null>
   return point;
 }
 
-/** A place without a base is new only if nothing shows that it has had one. */
+/**
+ * Throws if a backup without a base shows signs of earlier use, so that a lost base is not mistaken for a new
+ * backup.
+ */
 async function checkNeverShipped(repository: Repository): Promise<void> {
   let isUsed = await new Claims(repository).wasEverReleased();
   for (const history of await listHistories(repository))

@@ -26,7 +26,10 @@ export class LastEntries {
     this.#deps = deps;
   }
 
-  /** Whether to drop `message`: under load, there would always be a further entry. Heartbeats bring the commit index. */
+  /**
+   * Whether to drop `message` while the last entries are applied. Under load, new entries would otherwise
+   * never stop coming. Heartbeats still deliver the commit index.
+   */
   refuses({ kind }: Message): boolean {
     return this.#isApplying && (kind === 'append' || kind === 'timeoutNow');
   }

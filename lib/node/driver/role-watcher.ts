@@ -69,7 +69,7 @@ export class RoleWatcher {
     if (oldLeader !== 0 && oldLeader !== core.leader && !willAnswer) forwarder.lost(oldLeader);
     if (core.leader !== 0) {
       admission.passOnHeld();
-      // A leader that has frozen keeps its connections.
+      // A frozen leader keeps its connections, so no disconnect would end the waits that were relayed to it.
       admin.relay.endWaits((leader) => leader !== core.leader);
     }
     catchUp.doubt();

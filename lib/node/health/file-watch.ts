@@ -7,7 +7,7 @@ import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 
-/** In election timeouts: the pause between two checks, and how long a stop waits for one. */
+/** The pause between two checks, in election timeouts. A stop waits at most as long for a check. */
 const CHECK_EVERY = 2;
 const MAX_PAUSE_MS = 2_000;
 /** While nothing is written, so many pauses pass between two checks. */
@@ -71,7 +71,8 @@ export class FileWatch {
   get refusal(): string | null {
     if (this.#gone.length === 0) return null;
     const missed = this.#missed();
-    // Entries of such a segment have been replaced, and no snapshot can cover it until the log is as long again.
+    // The entries of such a segment were truncated, so no snapshot can cover it until the log grows back.
+    // Refusing writes would prevent that.
     if (missed.length === 0 || missed.some(({ coveredBy = 0 }) => coveredBy > this.#deps.core.lastIndex))
       return null;
     return `${describe(missed)}, and this node has not yet rewritten its data to disk`;
@@ -211,7 +212,8 @@ export class FileWatch {
       ...gone,
       ...small.gone.map((file) => ({ file, offset: 0, reason: 'the file cannot be written' })),
     ];
-    // A snapshot may have the name of the one that it has replaced, and be deleted in its turn.
+    // A snapshot may reuse the name of the one that it replaced, and be deleted too, so its key includes the
+    // commit count.
     const keyOf = ({ file }: LogDamage): string =>
       file.endsWith('.snap') ? `${file} ${log.snapshots.commits}` : file;
     const news = gone.filter((damage) => !this.#reported.has(keyOf(damage)));

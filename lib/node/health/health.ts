@@ -29,7 +29,10 @@ export class Health {
   #pagingSinceMs = Infinity;
   /** How much time in slow reads has been counted as stalls, and when. */
   #slowReads = { countedMs: 0, atMs: -Infinity };
-  /** An entry that has been committed since that time and is not applied yet, and whether that is long ago. */
+  /**
+   * A committed entry that is not applied yet, and since when it has waited. `#isLagging` is set if that is
+   * too long.
+   */
   readonly #awaited = { index: 0, sinceMs: 0 };
   #isLagging = false;
 

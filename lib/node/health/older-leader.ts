@@ -40,7 +40,7 @@ export function refusalOfLeader(
   if (index < prevIndex) return null;
   const theirs = index === prevIndex ? prevTerm : entries[index - prevIndex - 1]!.term;
   const own = core.termAt(index);
-  // Of an entry that a snapshot has replaced, it is only known that later ones have no lower term.
+  // For a compacted entry, the only known fact is that later entries have no lower term.
   if (own < 0 ? theirs <= core.termAt(committed) : theirs === own) return null;
   return twoHistories(ownId, leader, index);
 }
@@ -66,7 +66,8 @@ export function refusalOfRecords(
   const end = Math.min(last, own.core.lastIndex);
   for (let index = prevIndex + 1; index <= end; index++) {
     const { kind, sizeBytes, term } = entries[index - prevIndex - 1]!;
-    // Each founder writes the first configuration itself.
+    // Compare only batches: each founding node writes the first configuration itself, so its checksums
+    // differ.
     const checksum =
       kind === EntryKind.batch && term === own.core.termAt(index) ? checksumOf(own, index, term) : 0;
     if (checksum !== 0 && checksum !== recordChecksum(bytes, at)) return twoHistories(own.id, leader, index);
@@ -85,7 +86,10 @@ function checksumOf({ cache, log }: OwnRecords, index: Index, term: Term): numbe
   return isRecovered ? (checksums?.[index - prevIndex - 1] ?? 0) : 0;
 }
 
-/** The older copies commit entries of their own, so either side may meet this, and neither can tell which it is. */
+/**
+ * Returns the error for two diverged histories. The older copies commit entries of their own, so a node on
+ * either side may get this error, and cannot tell which side it is on.
+ */
 function twoHistories(id: NodeId, leader: NodeId, index: Index): CordwoodError {
   return new CordwoodError(
     'LOG_DAMAGED',

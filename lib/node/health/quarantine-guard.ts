@@ -120,8 +120,8 @@ export interface QuarantineDeps extends Pick<
 }
 
 /**
- * Returns where the damaged log ended, if the node may take part again with that log. One that has forgotten whom it has
- * met may not: it might vote with a node that came back empty.
+ * Returns where the damaged log ended, if the node may rejoin with that log. A node that has lost its list of
+ * peers may not: it might form a quorum with a node that came back empty.
  */
 function endingOf({ environment, log }: Pick<QuarantineDeps, 'environment' | 'log'>): LogEnding | null {
   return (environment.memory.damage ?? null) === null ? (log.recovery.ending ?? null) : null;

@@ -11,14 +11,15 @@ import type {
 import type { RepairConstraints } from './repair-constraints.ts';
 
 type Question = Exclude<keyof HoldQuestions, 'why'>;
-/** For each question, the functions of the holds that answer it. */
+/** For each method of `NodeHold`, the functions of the holds that implement it. */
 type Answers = { readonly [Name in Question]: readonly HoldQuestions[Name][] };
 
 const NO_NODES: readonly NodeId[] = [];
 
 /**
- * Decides what a node may do. Components register their holds, and the rest of the node asks here instead of asking those
- * components. `NodeHold` describes each question. Nothing is cached, so a hold takes effect immediately.
+ * Decides what a node may do. Components register their holds, and the rest of the node asks here instead of
+ * asking those components. `NodeHold` describes each check. Nothing is cached, so a hold takes effect
+ * immediately.
  */
 export class Holds {
   readonly #order: readonly string[];
@@ -154,7 +155,10 @@ export class Holds {
   }
 }
 
-/** Sorts the functions by question once, so that a question costs nothing for the holds that do not answer it. */
+/**
+ * Groups the holds' functions by method once, so that a check costs nothing for the holds that do not
+ * implement it.
+ */
 function answersOf(holds: readonly Partial<HoldQuestions>[]): Answers {
   const to = <Name extends Question>(name: Name): HoldQuestions[Name][] =>
     holds.map((hold) => hold[name]).filter((answer) => answer !== undefined);

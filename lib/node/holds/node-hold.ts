@@ -83,8 +83,8 @@ interface Restrictions {
 }
 
 /**
- * One condition that restricts what a node may do. A hold implements only the questions that concern it. Most of them are
- * asked in every turn or for every request, so the answers must be cheap.
+ * One condition that restricts what a node may do. A hold implements only the methods that concern it. Most
+ * of them are called in every turn or for every request, so they must be cheap.
  *
  * Two holds that wait for each other hang the node. Check a new hold against those in `HOLD_ORDER`.
  */

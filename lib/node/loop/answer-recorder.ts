@@ -86,8 +86,9 @@ export class AnswerRecorder {
   }
 
   /**
-   * Called before this node agrees to refuse a command of the entry `index`. Without that, all later ones may do something
-   * else, which a start would take for other code.
+   * Drops the records from entry `index` on, before this node agrees to refuse a command of that entry.
+   * Without that command, later ones may have different results, which the next start would mistake for
+   * changed code.
    */
   dropFrom(index: Index): void {
     const { files } = this.#deps;
@@ -124,7 +125,7 @@ export class AnswerRecorder {
       const covered = this.#unneededIndex;
       if (covered > this.#coveredIndex) files.removeThrough((this.#coveredIndex = covered));
       files.flush();
-      // Ever more rarely, because each attempt reads all records.
+      // Retry with exponential backoff, because each attempt reads all records.
       if (this.#staleIndex < Infinity && Number.isInteger(Math.log2(++this.#staleFlushes)))
         this.#removeStale();
     });
@@ -164,7 +165,10 @@ export class AnswerRecorder {
     this.#staleIndex = Infinity;
   }
 
-  /** A restore forgets which entries this node has answered, and in a dispute, that decides whose history counts. */
+  /**
+   * Reloads the records after a snapshot was loaded. Loading it forgets which entries this node has answered,
+   * which decides whose history wins a dispute.
+   */
   #reread(): void {
     const { effects, files, state } = this.#deps;
     this.#try(() => {

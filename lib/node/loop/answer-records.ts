@@ -5,7 +5,10 @@ import type { Index } from '../../core/types.ts';
 import type { AnswerRecord } from '../../log/directory/answer-files.ts';
 import { type Effects, nameOfChange } from '../../machine/effects.ts';
 
-/** More than `Effects` remembers. A backup whose store is down may keep a million records that the snapshot covers. */
+/**
+ * The most records to reload, which is more than `Effects` remembers. Without a limit, a million might be
+ * read: they are kept while the backup store is down.
+ */
 export const MAX_RECALLED: number = 1 << 15;
 
 /** Applies an entry again. Throws `INCOMPATIBLE_VERSION` if it does not do what its record says. */

@@ -79,7 +79,8 @@ export class Applier {
 
   constructor(deps: ApplierDeps) {
     this.#deps = deps;
-    // The replay of the start may have ended at a bad page. If that entry counted, peers would supply the page as it left it.
+    // The replay at startup may have stopped at a bad page, in the middle of an entry. If that entry counted
+    // as applied, peers would supply the page as it is after the entry.
     this.#applied = deps.state.appliedIndex - (deps.state.pager.lost ? 1 : 0);
     this.#appliedBytes = deps.replayedBytes ?? 0;
     this.busyMs = deps.opened.replayedMs;

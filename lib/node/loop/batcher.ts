@@ -211,7 +211,7 @@ const APPLY_MS = 1;
 /** The first batches are small, because V8 has not optimized their code yet. */
 const FIRST_BYTES = 64 << 10;
 const LEAST_BYTES = 32 << 10;
-/** The thread may wait for a core while it applies a batch. The fastest of this many did not. */
+/** The speed is the best of this many batches, because any single batch may have waited for a CPU core. */
 const COMPARED = 4;
 
 /**

@@ -23,7 +23,10 @@ const MIN_BATCHES_PER_TRIP = 8;
 const MAX_BATCHES_PER_TRIP = 32;
 /** A second batch starts only when the first is this late. */
 const LATE_MS = 1;
-/** On a full thread, batches are late because of all other work, and another batch makes them later. */
+/**
+ * Replaces `LATE_MS` on a saturated thread, where batches are late because of other work, and another batch
+ * only adds to it.
+ */
 const LATE_ON_FULL_MS = 4;
 
 export interface PipelineDeps {
@@ -143,7 +146,10 @@ export class Pipeline {
     return this.nextSeal(now).waitsFor === null;
   }
 
-  /** Lets the command that was added last wait for one that cannot, but no longer than until `untilMs`. */
+  /**
+   * Lets the command that was added last wait for an urgent command to share its batch, at most until
+   * `untilMs`.
+   */
   defer(untilMs: number): void {
     if (this.#deferred++ === 0) this.#deferredUntilMs = untilMs;
   }
@@ -182,7 +188,7 @@ export class Pipeline {
   /** When a waiting batch needs a timer. `Turn` wakes the loop for a batch that is ready. */
   nextTurnMs(now: number): number {
     const { waitsFor, atMs } = this.nextSeal(now);
-    // A full thread has turns anyway.
+    // A saturated thread has frequent turns anyway, so it needs no timer.
     if (waitsFor === null || waitsFor === 'busy thread') return Infinity;
     // A fast commit comes before the timer. Where commits are slow, a write that has just missed a batch would otherwise
     // wait for two of them.

@@ -190,7 +190,7 @@ export class TurnTimer {
     });
   }
 
-  /** Ends the timer permanently, even if the turn in which the node stops goes on to set it. */
+  /** Ends the timer permanently, even if the turn in which the node stops sets it again later. */
   cancel(): void {
     this.#cancelTimer?.();
     this.#firesAtMs = -Infinity;

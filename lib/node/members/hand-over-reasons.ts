@@ -72,7 +72,7 @@ export function handOverReasons(deps: ReasonDeps): Readonly<Record<string, HandO
     // A leader answers nothing before it has applied its backlog.
     backlog: {
       applies: () => backlog.ms >= FAR_BEHIND_MS,
-      // By then, the followers have reported the same burst.
+      // Wait until the followers have reported their backlog from the same burst.
       minDuration: 1 / 2,
       pause: { first: 5 },
       requires: (voter) =>
@@ -82,7 +82,8 @@ export function handOverReasons(deps: ReasonDeps): Readonly<Record<string, HandO
         voter.hasSpace &&
         voter.isReplicating &&
         voter.backlogMs < BEHIND_MS &&
-        // A follower that is blocked, or has only just started, reports no backlog either.
+        // Require progress too: a follower that is blocked, or has only just started, also reports no
+        // backlog.
         !voter.isBlocked &&
         voter.appliedIndex > applier.applied,
       prefers: ({ backlogMs }) => -backlogMs,
@@ -90,7 +91,7 @@ export function handOverReasons(deps: ReasonDeps): Readonly<Record<string, HandO
       message: () => `${TRANSFERRING}: it is behind in applying the log`,
       details: () => ({ backlogMs: backlog.ms }),
     },
-    // Such a leader slows down the cluster although its heartbeats look fine.
+    // A leader whose disk or process stalls slows down the cluster, although its heartbeats look fine.
     stalls: {
       applies: () => troubleOf(health) !== null,
       minTenure: 10,

@@ -9,8 +9,9 @@ export interface LevelWatchDeps extends Pick<CommonDeps, 'core' | 'state'> {
 }
 
 /**
- * Tracks the levels in force, for clients. It follows what has been applied, and not the latest configuration: a client
- * that relied on an activation which is then cut from the log would finalize the upgrade by itself.
+ * Tracks the levels in force, for clients. It follows what has been applied, and not the latest
+ * configuration: a client that relied on an activation which is then cut from the log would finalize the
+ * upgrade unintentionally.
  */
 export class LevelWatch {
   readonly #deps: LevelWatchDeps;

@@ -84,8 +84,8 @@ export class Membership {
       throw changePending();
     }
     const end = new MembershipChange(this.#deps, options).run(targetOf);
-    // A dry run is in nobody's way. If it were, a client that repeats it would be refused because of its own first
-    // attempt.
+    // A dry run does not count as a running change. Otherwise a client that retries it would be refused
+    // because of its own first attempt.
     if (dryRun === true) return end;
     this.#running = { target: text, end };
     try {

@@ -36,7 +36,7 @@ export interface QuorumView {
 /** Which voters work now. */
 interface VotersNow {
   readonly isUp: (id: NodeId) => boolean;
-  /** Whether a voter that is not up answers all the same, because it only lacks data. */
+  /** Whether a voter that does not count as up is running, and only lacks data. */
   readonly runs?: (id: NodeId) => boolean;
   /** The leader; 0 if there is none. */
   readonly leader: NodeId;
@@ -75,7 +75,7 @@ function whoIsMissing(config: Voters, { isUp, leader, runs = () => false }: Vote
   const running = missing.filter(runs);
   if (running.length === 0) return without;
   const repair = `${namedNodes(running)} ${running.length === 1 ? 'runs' : 'run'}, but cannot vote until repaired`;
-  // Nobody can bring back a node that runs.
+  // If all missing voters are running, the message must not ask the operator to start them.
   return spare.any < 0 && running.length === missing.length ? repair : `${without}; ${repair}`;
 }
 

@@ -66,8 +66,8 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
   );
   const replaced = byLog.filter((one) => isReplaced(one, byLog));
   const kept = byLog.filter((one) => !replaced.includes(one));
-  // A node that came back empty may have reached a later term by itself, but it holds no data that was acknowledged
-  // before.
+  // A node that came back empty may have reached a later term on its own, but it holds no data that was
+  // acknowledged before.
   const ranked = [...kept, ...replaced];
   const [best] = ranked;
   if (best === undefined)
@@ -117,11 +117,11 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
     replaced: replaced.map(({ identity }) => identity.nodeId),
     quorumLeft: sets.length > 0 && canElect(config, (id) => whole.has(id)),
     healsItself: sets.length > 0 && canElect(config, (id) => complete.has(id)),
-    // Nothing is lost only if the missing nodes could not commit anything in either set. While both sets are in force,
-    // both must agree. But the change may have ended without the survivors, or may never have begun elsewhere, and then
-    // one set decides by itself. Counter-example if one set were enough: 1 and 2 are left of {1, 2, 3} → {3, 4, 5},
-    // switched off when they had acknowledged the change. The new three completed it and continued, and none of that is
-    // here.
+    // Nothing is lost only if the missing nodes could not commit anything in either set. While both sets are
+    // in force, both must agree. But the change may have ended without the survivors, or may never have begun
+    // elsewhere, and then one set decides alone. Counter-example if one set were enough: 1 and 2 are left of
+    // {1, 2, 3} → {3, 4, 5}, switched off when they had acknowledged the change. The new three completed it
+    // and continued, and none of that is here.
     mayLose: sets.length === 0 || sets.some((set) => canWrite(set, (id) => !complete.has(id))),
     term: 1 + Math.max(...ranked.map(({ hardState, lastTerm }) => Math.max(hardState.term, lastTerm))),
   };

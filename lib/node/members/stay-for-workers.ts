@@ -4,7 +4,10 @@ import type { CommonDeps } from '../common-deps.ts';
 /** Replicas that are stopped together get their signals within this many heartbeats of each other. */
 const SKEW_HEARTBEATS = 3;
 const LOOK_MS = 20;
-/** For a process that hangs while its connections stay open. Supervisors must wait longer: see docs/replicas.md, "Stop a replica". */
+/**
+ * The limit for waiting on a process that hangs while its connections stay open. Supervisors must wait
+ * longer: see docs/replicas.md, "Stop a replica".
+ */
 export const LONGEST_STAY_MS = 120_000;
 
 type StayDeps = Pick<CommonDeps, 'connected' | 'liveness' | 'loop' | 'options' | 'reports'>;

@@ -104,16 +104,16 @@ class Autopilot implements NodeService {
   }
 
   /**
-   * Stays until the leader has given this node's vote to a replica that goes on, or says that there is none. A rolling
-   * deployment ends all old replicas sooner than silence would show that they are gone. A learner asks, too, because it
-   * might be about to get a vote.
+   * Stays until the leader has given this node's vote to a replica that keeps running, or says that there is
+   * none. A rolling deployment ends all old replicas sooner than silence would show that they are gone. A
+   * learner asks, too, because it might be about to get a vote.
    */
   async leave(): Promise<void> {
     await this.#lastReplica.close();
     const { electionTimeoutMs, id, runtime } = this.#deps;
     const deadlineMs = runtime.now() + LEAVE_LIMIT * electionTimeoutMs;
     if (!isVoter(this.#deps.core.config, id) || this.#isWorthStaying()) {
-      // Any member may lead next, and must not give this node a vote when it is all but gone.
+      // Any member may lead next, and must not give this node a vote just before it stops.
       this.#steering.noteLeaving(id);
       await this.#tellAll({ leaves: id });
     }
@@ -126,7 +126,7 @@ class Autopilot implements NodeService {
     await this.#tellAll({ stops: id });
   }
 
-  /** Says what the replicas cannot mend by themselves. */
+  /** Reports the problems that the replicas cannot repair automatically. */
   findings(): Finding[] {
     const { core, liveness } = this.#deps;
     const messages = this.#steering.refusals;
@@ -171,7 +171,7 @@ class Autopilot implements NodeService {
     if (!this.#locator.isKnownHere) return false;
     if (isVoter(core.config, id)) return !isChanging(core);
     const answer = await this.#askLeader({ settles: id }, deadlineMs);
-    // A leader without autopilot does not say, and gives nobody a vote.
+    // A leader without autopilot omits `isSettled`, and never promotes a learner.
     return answer !== null && answer.isSettled !== false && !isVoter(answer.config, id);
   }
 
@@ -184,7 +184,8 @@ class Autopilot implements NodeService {
     if (!isVoter(config, id)) return leader !== 0 || isChanging(core);
     if (config.outgoing.length > 0) return true;
     if (this.#slot.hasSuccessor) return false;
-    // The learner that is left behind may have one vote already, and then no learner is up.
+    // The member that stays may already have been promoted, in which case the test for learners below would
+    // miss it.
     if (this.#steering.isMemberLeftBehind) return true;
     return config.learners.some(isUp) || this.#steering.expectsLearner || config.voters.length > LEAST_VOTERS;
   }

@@ -6,7 +6,10 @@ import type { CommonDeps } from '../common-deps.ts';
 import { isChanging } from '../members/config-change.ts';
 import type { ReplicaSlot, StandIns } from '../options/node-options.ts';
 
-/** The times below are counted in election timeouts. A replica that is not closed so soon after the others stays. */
+/**
+ * The times below are counted in election timeouts. A replica that is still running this long after the
+ * others have closed is assumed to stay.
+ */
 const STAYS_AFTER = 2;
 const LOOK_EVERY = 0.05;
 const CHANGE_LIMIT = 30;

@@ -33,7 +33,10 @@ export class Locator implements MemberLocator {
   readonly #found = new Map<NodeId, { readonly address: string; seenMs: number }>();
   /** The members that have stopped on purpose, and when this node learned of it. */
   readonly #stoppedMs = new Map<NodeId, number>();
-  /** Addresses that other members have named. Only so do two replicas beyond the list find each other. */
+  /**
+   * Addresses that other members have reported. This is the only way for two replicas outside the list to
+   * find each other.
+   */
   #hearsay = new Set<string>();
 
   constructor(deps: LocatorDeps, slot: ReplicaSlot) {
@@ -115,7 +118,8 @@ export class Locator implements MemberLocator {
   async announce(signal: AbortSignal): Promise<void> {
     const { core, options } = this.#deps;
     while (!signal.aborted) {
-      // A member without an address may be at one of the list, and have nobody to ask.
+      // A member without a known address may be running at a listed address with no peer to contact, so the
+      // leader searches for it.
       const isSearching =
         core.role === 'leader' && core.config.members.some((one) => isPlaceholder(one.peerAddress));
       if (core.leader === 0 || !this.isKnownHere || isSearching) {

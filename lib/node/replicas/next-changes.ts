@@ -99,7 +99,8 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
     .filter((one) => !one.votes && one.isReady && !one.leaves)
     .sort((a, b) => Number(b.isListed) - Number(a.isListed) || a.id - b.id);
   const isOverdue = ({ silentMs }: SeenMember): boolean => (silentMs ?? -1) >= replaceAfterMs;
-  // Once those that leave have gone, nothing could be changed any more. So this cannot wait for `replaceAfterMs`.
+  // After the leaving voters have gone, there would be no quorum for any change. So this case cannot wait for
+  // `replaceAfterMs`.
   const isAtRisk = spareOf(voters) < 0;
   const whyGone = ({ id, leaves }: SeenMember): string =>
     `node ${id} ${leaves ? 'is stopping' : 'does not answer'}`;
@@ -132,7 +133,7 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
         null,
         true,
       );
-  // Scaling down ends the replicas beyond the list, all at once.
+  // Prefer listed voters, because scaling down stops all replicas outside the list at once.
   for (const out of unlisted)
     for (const spare of spares.filter(({ isListed }) => isListed))
       yield* change(

@@ -56,7 +56,8 @@ export function preferredEmptySlots(slots: readonly SlotState[], placement: Plac
   const taken = addressesOf(slots.filter((state) => state.isHeld || (hasNames && state.identity !== null)));
   return addresses.flatMap((address) => {
     if (!isFixed && taken.includes(address)) return [];
-    // The lock of the slot at its position decides between replicas that want the same address.
+    // The lock of the slot at the address's position in the list decides between replicas that want that
+    // address.
     const position = positionOf(address, list);
     const own = position === 0 ? null : stateOf(position, slots);
     if (own !== null && isEmpty(own)) return [{ state: own, addresses: [address] }];
@@ -101,7 +102,10 @@ export function hasData({ identity, unreadable }: SlotState): boolean {
   return identity !== null || unreadable !== null;
 }
 
-/** A node keeps its address if it can. Otherwise it leaves those of other directories to them. */
+/**
+ * Returns the addresses to try for a slot. A node keeps its last address if it can, and otherwise avoids the
+ * addresses of other directories.
+ */
 function addressesFor(state: SlotState, slots: readonly SlotState[], placement: Placement): string[] {
   const { addresses, hasNames, isFixed, list } = placement;
   if (isFixed) return [...addresses];

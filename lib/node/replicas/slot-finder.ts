@@ -23,7 +23,10 @@ import {
 } from './slot-choice.ts';
 import type { SlotState, Volume } from './volume.ts';
 
-/** A process that is killed lets go of its slot, its directory and its port one after the other. */
+/**
+ * How long a killed process may take to release its slot, its directory and its port, which it does one after
+ * the other.
+ */
 export const DYING_MS = 2_000;
 const RETRY_MS = 50;
 

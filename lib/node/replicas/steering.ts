@@ -73,7 +73,7 @@ export class Steering {
     if (!isMember(core.config, id)) this.#expectedUntilMs.set(id, runtime.now() + 2 * ANNOUNCE_MS);
   }
 
-  /** Begins no more changes: a leader that is about to stop could not see them through. */
+  /** Starts no further changes, because a leader that is about to stop could not complete them. */
   halt(): void {
     this.#isHalted = true;
   }
@@ -207,7 +207,8 @@ export class Steering {
         expectedConfigIndex: core.configIndex,
         timeoutMs: CHANGE_LIMIT * electionTimeoutMs,
         signal,
-        // Nobody answers at a placeholder. The roles stay as they are, so no other check is skipped.
+        // Force the change, because a placeholder address cannot be probed. The roles stay the same, so no
+        // other check is skipped.
         force: readdresses,
       });
       logger.info({ voters: target.voters.join(',') }, text);

@@ -115,7 +115,10 @@ export class SystemVolumeFiles implements VolumeFiles {
     return aside;
   }
 
-  /** The lock of the data directory would not do: that is released between finding an id and starting the node. */
+  /**
+   * Locks a slot. The data directory's own lock is not enough, because it is released between finding an ID
+   * and starting the node.
+   */
   async lock(slot: number): Promise<SlotLock> {
     makeDirectory(this.#file(slot));
     const lock = await lockDirectory(this.#file(slot));
@@ -150,7 +153,8 @@ export class SystemVolumeFiles implements VolumeFiles {
       await fs.writeFile((written = note), text.padEnd(old.size), { flag: 'r+' });
     }
     const sinceMs = this.#lockedSinceMs.get(slot) ?? 0;
-    // The clock may have been set back since.
+    // The clock may have been set back since the lock was taken, and a note that is older than its lock
+    // counts as stale.
     if ((await fs.stat(written)).mtimeMs < sinceMs)
       await fs.utimes(written, sinceMs / 1000, sinceMs / 1000 + 1);
     if (written === draft) await renameWhenUnshared(draft, note);

@@ -16,7 +16,10 @@ export interface Note {
   readonly instance?: number | undefined;
   /** The name of its host. */
   readonly machine?: string;
-  /** Of its settings, for `refuseOtherCluster`. A stored note may lack the name; the list is absent with `voters`. */
+  /**
+   * The cluster name and list from the replica's settings, for `refuseOtherCluster`. A stored note may lack
+   * the name; the list is absent with `voters`.
+   */
   readonly clusterName?: string;
   readonly list?: readonly string[] | undefined;
   /** Where it listens now. Absent after it has stopped. */
@@ -199,7 +202,8 @@ export class Volume {
     const [identity, unreadable] = CordwoodError.is(content) ? [null, content] : [content, null];
     const { note = {}, writtenMs = -Infinity } = this.#notes.get(slot) ?? {};
     const isCurrent = sinceMs !== null && writtenMs >= sinceMs;
-    // People put other directories into slots, as after `cordwood recover`.
+    // Ignore a note that describes another directory. Operators replace the directories in slots, for example
+    // after `cordwood recover`.
     const isOwn = isCurrent || note.incarnation === undefined || note.incarnation === identity?.incarnation;
     // If the directory is gone, the replica that takes the slot warns of that.
     const left = content === null ? { incarnation: note.incarnation } : {};
@@ -229,7 +233,7 @@ export class Volume {
       const file = await this.files.readNote(slot);
       return file === null ? undefined : { note: parseNote(file.text), writtenMs: file.writtenMs };
     } catch {
-      // Torn by a power cut, or damaged. The replica in that slot writes it again at each start.
+      // The note was torn by a power cut, or is damaged. The replica in that slot rewrites it at each start.
       return this.#notes.get(slot);
     }
   }

@@ -7,10 +7,13 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import type { CommonDeps } from '../common-deps.ts';
 import { LARGE_ANSWER_BYTES, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 
-/** After so many runs, or with so much fetched, a query lets the node wait for the rest: it must end. */
+/**
+ * After this many runs, or this many fetched bytes, a query reads its remaining pages synchronously, so that
+ * it is sure to finish.
+ */
 const MAX_RUNS = 1000;
 const MAX_FETCHED_BYTES = 16 << 20;
-/** So many fetch at a time. */
+/** The number of queries that may fetch pages concurrently. */
 const AT_ONCE = 2;
 
 interface ColdQuery {
@@ -92,7 +95,8 @@ export class ColdQueries {
       } = query;
       if (sink === null) ended.add(query);
       else if (sink.full === true && !query.hasMemory) {
-        // A client that does not read must hold neither a place nor memory.
+        // A client that does not read its answers must hold neither one of the `AT_ONCE` places nor fetched
+        // pages.
         if (!query.isFetching) query.reader = null;
         isStalled = true;
       } else if (query.hasMemory && query.runs === 0 && this.tryAnswer(state, frame, 0, frame.length, sink)) {

@@ -112,7 +112,7 @@ export class DeferredWrites implements Stage {
     const body = at + WRITE_HEADER_BYTES;
     const stock = state.stock(bytes.subarray(body, next));
     const queued = pipeline.batcher.queuedCommands;
-    // Under a limit, the ack before the take may set a job free.
+    // In a queue with a limit, the ack that precedes this take may make a job available.
     const findsNothing = stock?.ready === 0 && stock.isLimited !== true && queued <= MAX_QUEUED;
     const topic = findsNothing ? state.topicOf(bytes, body, next) : null;
     // A take that is sent again may have got a job the first time.
@@ -134,7 +134,10 @@ export class DeferredWrites implements Stage {
       pipeline.defer(loop.now + COMMAND_MS);
   }
 
-  /** The take of a client that has gone is dropped: nobody would work on its job. */
+  /**
+   * Passes on a deferred take. If its client has disconnected, the take is dropped, because nobody would
+   * execute its job.
+   */
   #release({ frame, recipient: { sink } }: DeferredTake): void {
     if (sink === null) return;
     const { connected, replies } = this.#deps;

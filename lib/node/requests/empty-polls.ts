@@ -136,7 +136,8 @@ export class EmptyPolls {
       const frame = copyOf(bytes, at, next);
       setFlags(frame, 0, frameFlags(frame, 0) & ~POLL);
       const [session, seq] = [frameSession(frame, 0), frameSeq(frame, 0)];
-      // A read might overtake that predecessor. If the poll followed it into the log, so would the next, for as long as they overlap.
+      // Refuse a poll whose predecessor is still in flight as a command, because a read might overtake it. If
+      // the poll followed it into the log instead, so would every later poll that overlaps the one before.
       if (
         awaitsPredecessor(frame) &&
         (session !== line.session || seq - frameDistance(frame, 0) !== line.seq)
@@ -149,7 +150,8 @@ export class EmptyPolls {
       line.polls.push({ frame, barrier, dueMs });
       this.#waiting.add(line);
       this.#bytes += frame.length;
-      // The state may be out of date, but if it has a value, waiting for the read is most likely in vain.
+      // The state may be out of date, but if it has a value now, the poll will most likely have to run as a
+      // command anyway.
       mustRun ||= this.#bytes > MAX_BYTES || this.#answerOf(frame, timeMs) === null;
     }
     if (mustRun) this.#release(line);

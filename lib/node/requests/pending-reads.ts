@@ -387,7 +387,7 @@ function newGroup(token: number, sinceMs: number, tally: Tally, firstBytes: numb
   return {
     token,
     tally,
-    // From Node's pool: memory of its own for each turn would cost as much as a few queries.
+    // Allocate from Node's buffer pool: a separate buffer in each turn would cost as much as a few queries.
     frames: new ByteWriter(firstBytes, (bytes) => Buffer.allocUnsafe(bytes)),
     bytes: 0,
     ends: [],

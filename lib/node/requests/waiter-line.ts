@@ -97,7 +97,8 @@ export class WaiterLine {
       this.#taken = taken;
       this.#missed = 0;
     }
-    // What they were called for is gone. If they still counted, nobody would be called for the next thing.
+    // The items for which clients were notified are gone. If those notifications still counted, nobody would
+    // be notified of the next item.
     if (ready === 0) called.length = 0;
     while (early.length > 0 && early[0]! <= nowMs) early.shift();
     const firstLive = called.findIndex((untilMs) => untilMs > nowMs);

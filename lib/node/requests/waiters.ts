@@ -66,9 +66,9 @@ export class Waiters {
     state.pager.bad.lastMissed = null;
     const stock = state.stock(request.command);
     if (stock === null) {
-      // The command itself will find out what has become of that page.
+      // If the check met a bad page, let the client send its command, which reports the state of that page.
       const hasMissed = (state.pager.bad.lastMissed as unknown) !== null;
-      // This node is about to hand over.
+      // The pager has failed, so this node is about to hand over leadership.
       if (!hasMissed && state.pager.failure !== null) throw notLeader();
       // The state cannot read the command yet: this leader has not caught up, or it is the command that activates its level.
       // Sending it settles both.
@@ -92,7 +92,8 @@ export class Waiters {
     const line = watch.item;
     const [sinceMs, dueMs] = [nowMs - waitedMs, nowMs + waitMs];
     const worker = workerOf(watch.topic, sessionIdIn(ticket) ?? 0);
-    // A spread would be carried out by V8's runtime, and each job of a stream has a wait.
+    // Fields are listed because V8 executes a spread in its slow runtime, and each job of a stream has a
+    // wait.
     const waiter = {
       command,
       ticket,
@@ -118,7 +119,7 @@ export class Waiters {
     const found = this.#byTicket.get(ticket);
     if (found === undefined) return;
     found.line.leave(found.waiter);
-    // It may be empty now.
+    // Schedule a check of the line, which may be empty now.
     this.#lines.get(found.line.name)!.onChange();
     this.#deps.wake();
   }
@@ -159,7 +160,7 @@ export class Waiters {
       this.refuseAll(notLeader());
       return;
     }
-    // Before that, this node may not know of everything that was taken.
+    // Until its first commit, a leader may not know of everything that was taken.
     if (!core.termCommitted) return;
     this.#watchlist.review(nowMs, LINES_PER_TURN, (line) => {
       const dueMs = line.look(state, nowMs);

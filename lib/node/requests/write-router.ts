@@ -64,7 +64,8 @@ export class WriteRouter implements Stage {
       if (sink.forwarded === true) refuseWrites(this.#deps, bytes, start, end, sink, NOT_RAISED);
       else this.#held.add(bytes, start, end, sink, loop.now);
     } else if (core.role === 'leader') this.#next.submit(bytes, start, end, sink);
-    // That leader might stop before it answers, and the outcome would be unknown. Its successor is announced to the client.
+    // A stopping leader might exit before it answers, which would leave the outcome unknown. The client is
+    // told of its successor.
     else if (reports.of(core.leader)?.stopping === true && toleratesRefusal(this.#deps.state, bytes, start))
       replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader is stopping');
     else if (core.leader !== 0) {

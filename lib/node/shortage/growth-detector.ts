@@ -1,6 +1,9 @@
 /** After this time, commands get another chance while there is a reserve: the program around the node may have grown. */
 const RETRY_MS = 10_000;
-/** Further commands are told apart only by their type and size, so that they cannot add a little each for ever. */
+/**
+ * Beyond this many kinds, commands are classified only by type and size. Otherwise endless new kinds could
+ * each add a little data.
+ */
 const MAX_KINDS = 16;
 const MAX_NAME_BYTES = 32;
 

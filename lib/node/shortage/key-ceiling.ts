@@ -27,7 +27,10 @@ export interface KeyCeilingDeps extends Pick<CommonDeps, 'core' | 'state' | 'ele
  */
 export class KeyCeiling {
   readonly #deps: KeyCeilingDeps;
-  /** The size of the displaced keys, without what they have gained beyond their room. */
+  /**
+   * The permitted size of the displaced keys: their actual size, minus any growth for which the disk had no
+   * room.
+   */
   #allowedBytes = Infinity;
   /** Until then, a frame is in flight or has just been refused. */
   #pausedUntilMs = 0;
@@ -54,7 +57,8 @@ export class KeyCeiling {
 
   #roomBytes(): number {
     const { core, space, state } = this.#deps;
-    // Keys that an earlier leader has accepted are no growth.
+    // Set no limit until this leader has caught up: keys that an earlier leader accepted do not count as
+    // growth.
     if (core.role !== 'leader' || state.appliedIndex <= core.state.termStartIndex || !space.known)
       return Infinity;
     const spareBytes = space.refusal === null ? space.spareBytes - space.markBytes : 0;

@@ -5,17 +5,26 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { HeldMemory, ProcessMemory } from './process-memory.ts';
 
 const MIB = 1 << 20;
-/** What the runtime's figures lack (its code, other threads, sockets), and requests that are in flight. */
+/**
+ * An allowance for memory that the runtime does not report (its code, other threads, sockets), and for
+ * requests in flight.
+ */
 const UNSEEN_BYTES = 96 * MIB;
-/** What a full cache must leave free besides: the threads for snapshots and pages, and the allocator's free lists. */
+/**
+ * Additional memory that a full cache leaves free, for the snapshot and page threads and the allocator's free
+ * lists.
+ */
 const BESIDE_CACHE_BYTES = 40 * MIB;
-/** What it leaves free for a burst of large requests, because the allocator keeps what a shrinking cache gives back. */
+/**
+ * Memory that the cache leaves free for a burst of large requests, because the allocator keeps what a
+ * shrinking cache gives back.
+ */
 const [REQUESTS_SHARE, MAX_REQUESTS_BYTES] = [1 / 8, 64 * MIB];
 /** What a cache leaves free for the uploads of a backup. Followers do so, too: they may lead before a cache could shrink. */
 const BACKUP_BYTES = 128 * MIB;
-/** The share of a limit that can be used, because memory is left with holes. */
+/** The usable share of a memory limit. The rest is lost to fragmentation. */
 const USABLE = 0.95;
-/** The same beside a full cache, whose chunks come and go. */
+/** The usable share with a full cache, which keeps allocating and freeing chunks. */
 const USABLE_BY_CACHE = 0.92;
 /** The cache gets this share of what nothing else needs. The rest is for garbage, and for load that comes suddenly. */
 const CACHE_SHARE = 2 / 3;
@@ -28,7 +37,10 @@ const BUFFER_OBJECTS = 1 / 8;
 
 /** From this fill on, the node warns, and finds out how much of it is garbage. */
 export const LOW_FILL = 0.8;
-/** Collections take at most one part in so many of the time, apart from a burst when the memory is full. */
+/**
+ * Garbage collections take at most `1 / COLLECTION_SHARE` of the time, apart from a burst when the memory is
+ * full.
+ */
 const COLLECTION_SHARE = 20;
 const BURST_MS = 60_000;
 /** A server that has no memory to spare collects when this much may be garbage. */
@@ -37,7 +49,7 @@ const GARBAGE_BYTES = 12 * MIB;
 const STALE_MS = 5000;
 /** The kernel is asked no more often than this. That reads several files. */
 const KERNEL_MS = 200;
-/** Faster than most programs grow. */
+/** An assumed growth rate, above that of most programs. It determines how soon the kernel is asked again. */
 const GROWTH_BYTES_PER_MS = MIB / 2;
 
 export interface MemoryGaugeDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
@@ -125,9 +137,12 @@ export class MemoryGauge {
   /** How large the cache may be by the kernel's count. */
   #byKernel = { bytes: Infinity, readMs: -Infinity };
   #collected = { ms: -Infinity, version: '', fill: 0, neededBytes: 0 };
-  /** Until when the time that collections have taken keeps others from being made. */
+  /** The time until which past collections have used up the time budget for further ones. */
   #collectionsPaidMs = 0;
-  /** The moment of which a snapshot is to show how large the state was; null if none is awaited. */
+  /**
+   * The measurement to compare with the size of the next snapshot (see `#findForeign`); null if no snapshot
+   * is awaited.
+   */
   #probe: { readonly index: Index; readonly held: HeldMemory; readonly serviceBytes: number } | null = null;
   /** The fill at which the last such snapshot was asked for. */
   #probedFill = 0;
@@ -223,7 +238,8 @@ export class MemoryGauge {
     const before = process.cpuUsage();
     this.#memory.collect();
     const { system, user } = process.cpuUsage(before);
-    // On a busy host a collection may wait seconds for the CPU. Charged with those, an emptied node stays full for minutes.
+    // Charge at most the CPU time. On a busy host a collection may wait seconds for a core, and charging that
+    // would keep an emptied node "full" for minutes.
     const tookMs = Math.min(options.runtime.now() - nowMs, (user + system) / 1000);
     this.#collectionsPaidMs = Math.max(this.#collectionsPaidMs, nowMs) + COLLECTION_SHARE * tookMs;
     const reading = this.measure();
@@ -270,11 +286,13 @@ export class MemoryGauge {
       pager.budgetBytes > MIN_CACHE_BYTES &&
       Math.min(pager.memoryBytes, pager.budgetBytes) >=
         roomForCache(this.#memory, this.#limit.bytes, neededBytes);
-    // Filling the memory may have used up the burst. Emptying it has one of its own, also after its last command:
-    // many small ones use that up, too, and a snapshot may hold on to what they have removed.
+    // Filling the memory may have used up the burst budget, so a full node gets a second one to notice that
+    // it was emptied. It keeps collecting after the last command: many small removals use up that budget too,
+    // and a snapshot may retain the removed data.
     if (fill >= fullFrom)
       return isFull ? this.isChanged(nowMs) && this.mayCollect(nowMs + BURST_MS) : this.mayCollect(nowMs);
-    // The smallest cache cannot give way, and V8 does not know the limit: it lets 60 MiB of garbage gather.
+    // A cache at its minimum size cannot shrink, and V8 does not know the limit, so it lets 60 MiB of garbage
+    // accumulate.
     const isCrowdedByGarbage =
       this.#memory.cacheShare === undefined &&
       pager.memoryBytes >= roomForCache(this.#memory, this.#limit.bytes, neededBytes) &&

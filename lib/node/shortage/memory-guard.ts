@@ -16,9 +16,9 @@ const CACHE_FILL = 0.9;
 const CACHE_RESUME_FILL = 0.87;
 /** Up to here, commands that make room may also add some data, such as the result of a job. */
 const RESERVE_FILL = 1.05;
-/** Less growth may be no data, but code that V8 has compiled meanwhile. */
+/** Growth below this size may be code that V8 has compiled, and not data. */
 const NOISE_BYTES = MIB;
-/** Faster than any machine grows. The time to the next look follows from it. */
+/** An upper bound for the growth rate of any machine. It determines the time until the next measurement. */
 const BYTES_PER_MS = 2 * MIB;
 
 /** How full the memory of a node's process is. Sizes in bytes. */

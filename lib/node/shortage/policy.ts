@@ -44,13 +44,16 @@ export interface Write {
   /** Where the machine's command begins; −1 if the frame has none, as when it opens a session. */
   readonly start: number;
   readonly end: number;
-  /** It claims to return what a server has taken for a caller who left. That server has the only copy. */
+  /**
+   * Whether the write claims to give back a value that a server took for a caller who then left. That server
+   * has the only copy.
+   */
   readonly isGiveBack: boolean;
   /** The size of the writes before it that have been admitted, and not applied yet. */
   readonly inFlightBytes: number;
 }
 
-/** It is certainly not applied. */
+/** A refusal during a shortage. The command has certainly not been applied. */
 export interface ShortageRefusal {
   readonly status: Status;
   readonly code: 'MEMORY_FULL' | 'DISK_FULL';
@@ -113,7 +116,7 @@ function reasonToRefuse(shortage: Shortage, machine: Askable, write: Write): Rea
   return reserve.covers(inFlightBytes + end - start) ? null : 'noReserve';
 }
 
-/** A quota does not try such commands out. */
+/** Returns the reason for refusing an unclassified command. A quota never runs such commands on trial. */
 function unclassified({ of }: Shortage): Reason {
   return of === 'quota' ? 'addsData' : 'addedData';
 }
@@ -122,7 +125,8 @@ function unclassified({ of }: Shortage): Reason {
 export function refusalFor({ of, what }: Pick<Shortage, 'of' | 'what'>, reason: Reason): ShortageRefusal {
   const remedy = reason === 'noMargin' ? 'free space on the disks' : REMEDIES[of];
   return {
-    // All have the status of the disk, because clients take a status that they do not know for an unknown outcome.
+    // Every shortage uses the status `diskFull`, because clients treat an unknown status as an unknown
+    // outcome.
     status: Status.diskFull,
     code: of === 'disk' ? 'DISK_FULL' : 'MEMORY_FULL',
     message: `${what}, ${REASONS[reason]}: ${remedy}`,

@@ -52,7 +52,10 @@ const TELL_MS = 1000;
 
 /** Whether the process exists only to run one node. */
 let isDedicated = false;
-/** What it held then. The garbage of a warm-up would otherwise count as a program's memory for good. */
+/**
+ * The memory held when the process was dedicated. The garbage of a warm-up would otherwise count permanently
+ * as a program's memory.
+ */
 let heldWhenDedicated: HeldMemory | undefined;
 
 /** Lets the cache of a node take all memory that is free. */
@@ -172,7 +175,7 @@ function collector(): Collect {
     setFlagsFromString('--no-expose-gc');
     return exposed;
   } catch {
-    // Garbage then counts as data until the runtime collects it by itself.
+    // Garbage then counts as data until the runtime collects it automatically.
     return () => undefined;
   }
 }

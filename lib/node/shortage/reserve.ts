@@ -26,8 +26,8 @@ export class Reserve {
   }
 
   /**
-   * Takes `bytes` for a command that no part has vouched for, if they are left. They are counted and never refilled,
-   * because its machine may not tell its size.
+   * Reserves `bytes` for a command that no part has classified, if that much is left. This budget is never
+   * refilled, because the machine may not report its size.
    */
   takeOnTrust(bytes: number): boolean {
     if (this.#trustedBytes + bytes > RESERVE_BYTES) return false;

@@ -24,7 +24,7 @@ const SNAPSHOT_WAIT_TIMEOUTS = 60;
 
 /** A follower whose entries wait stores no more than this many. */
 const MAX_BACKLOG = 16;
-/** Each frees at most one page, and reads a few. */
+/** The number of packing steps in one turn. Each step frees at most one page, and reads a few. */
 const PACKING_STEPS = 8;
 /** How many bytes of pages a byte of log can make unsaved: a deletion of 32 bytes changes a page. */
 const AMPLIFICATION = 128;
@@ -51,9 +51,10 @@ export interface SpaceReclaimerDeps extends Pick<
 }
 
 /**
- * Turns removed data into free space on a nearly full disk (docs/internals/paging.md). A removal first takes space: its page
- * is written anew, and the old copy goes only when the cleaner has emptied its file and a snapshot has unpinned that file. So
- * entries wait whenever they would use up the room that these two need.
+ * Turns removed data into free space on a nearly full disk (docs/internals/paging.md). A removal first takes
+ * space: its page is rewritten, and the old copy is deleted only when the cleaner has emptied its file and a
+ * snapshot has unpinned that file. So entries wait whenever they would use up the room that the cleaner and
+ * the snapshot need.
  */
 export class SpaceReclaimer {
   readonly #deps: SpaceReclaimerDeps;
@@ -129,7 +130,7 @@ export class SpaceReclaimer {
       const isReclaiming = this.#reclaim(now, floorBytes + URGENT * space.markBytes);
       this.#awaitsSpace =
         this.#awaitsSnapshot(now, isShort) || (isShort && (isReclaiming || now < this.#settledMs));
-      // The snapshot waits for the repair, and the repair for these entries.
+      // Avoid a deadlock: the snapshot may be waiting for a repair, and the repair for these entries.
       const waits = this.#awaitsSpace && !(holds.repair.forbidsSnapshots && holds.repair.awaitsEntries);
       this.#limit = applier.applied + (waits ? 0 : 1);
       space.isBacklogged = waits && core.commitIndex > applier.applied + MAX_BACKLOG;
@@ -148,7 +149,10 @@ export class SpaceReclaimer {
     return Math.max(FLOOR * space.markBytes, Math.min(worstBytes, space.markBytes));
   }
 
-  /** An entry is applied whole, also by a follower that has less space than this node. */
+  /**
+   * Limits the batch size by the fullest disk, because an entry is applied whole, even by a follower with
+   * less space than this node.
+   */
   #limitBatches(): void {
     const { batchSize, reports, space } = this.#deps;
     let bytes = space.spareBytes;
@@ -208,10 +212,13 @@ export class SpaceReclaimer {
     return isBusy;
   }
 
-  /** Entries that ran meanwhile would change pages until that snapshot no longer fits. */
+  /**
+   * Whether entries must wait for a snapshot that frees space. Otherwise they would change pages until that
+   * snapshot no longer fits.
+   */
   #awaitsSnapshot(now: number, isShort: boolean): boolean {
     const { holds, options, snapshots, space } = this.#deps;
-    // If it does not fit as it is, only more removals can help.
+    // If the snapshot does not fit even now, only further removals can help, so entries must not wait.
     const isAwaited =
       isShort && ((space.spareBytes > 0 && snapshots.mayFree) || holds.repair.forbidsSnapshots);
     this.#awaitedSinceMs = isAwaited ? Math.min(this.#awaitedSinceMs, now) : Infinity;

@@ -5,11 +5,11 @@ import { PAGE_DIRECTORY, PAGES_GONE_FILE } from '../../log/directory-layout.ts';
 import { yieldToIo } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
-/** The node's own thread opens them, and a state may have 60,000. */
+/** Limits the files checked in one turn: the node's own thread opens them, and a state may have 60,000. */
 const FILES_PER_TURN = 32;
 /**
- * In election timeouts: how long it holds that a search of several turns has found nothing. A leader offers its snapshot again
- * sooner than that, and a backup gives up on a file later.
+ * In election timeouts: how long the negative result of a multi-turn search stays valid. A leader offers its
+ * snapshot again sooner than that, and a backup gives up on a file later.
  */
 const VALID = 10;
 
@@ -55,7 +55,7 @@ export class AbsentFiles {
     this.#deps = deps;
   }
 
-  /** Returns one such file. After `unknown`, the search goes on: ask again. */
+  /** Returns one such file. After `unknown`, the search continues, so call again. */
   find(): PageFile | 'none' | 'unknown' {
     const { options, state } = this.#deps;
     const { files } = state.pager;

@@ -17,7 +17,10 @@ export class Evacuation {
   readonly #pager: Pager;
   /** What the last snapshot has left out. */
   #postponed: Files = new Map();
-  /** These have nothing left to move. If they counted, they would come first each time, and the others never. */
+  /**
+   * Files with nothing left to move. If they were planned again, they would always come first and starve the
+   * others.
+   */
   readonly #moved = new WeakMap<PageFile, boolean>();
   #plan: { readonly moving: Files; readonly postponed: Files } | null = null;
 

@@ -97,7 +97,8 @@ export class LogCompaction {
     while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
     this.#keepsForAbsent = through < usual;
     this.#keepsForCopy = this.#keepsForAbsent && isAll;
-    // A store that is down for long gets a new base instead, so that it cannot fill the disk.
+    // The log kept for the backup is limited, so that a long outage of the store cannot fill the disk. The
+    // backup then gets a new base.
     const withoutBackup = through;
     const shipped = Math.max(core.prevIndex, holds.keepsLogAfter, through - MAX_KEPT_ENTRIES);
     const backupBytes = space.low

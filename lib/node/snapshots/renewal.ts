@@ -38,7 +38,7 @@ export class Renewal {
     this.due = { reason, through: this.#through };
   }
 
-  /** Called when the snapshot that was begun has not done it. */
+  /** Requests the snapshot again, because the one that was begun has not replaced the data. */
   repeat(): void {
     if (this.begunFor !== null) this.need(this.begunFor, 0, false);
   }

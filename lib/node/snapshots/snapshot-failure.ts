@@ -28,6 +28,6 @@ export function nextStep(failure: Error): string {
 export function failedSnapshots(failure: Error, inARow: number): Finding {
   const what = inARow === 1 ? 'the last snapshot' : `the last ${inARow} snapshots`;
   const message = `${what} could not be taken: ${failure.message}. The log grows until a snapshot succeeds: ${nextStep(failure)}`;
-  // A single failure may go away by itself.
+  // A single failure may be transient.
   return (inARow > 1 ? problem : warning)('node', 'SNAPSHOT_FAILED', message);
 }

@@ -37,7 +37,7 @@ const FREED_DATA_SHARE = 1 / 4;
 /** A snapshot that is not urgent pauses after each step while it has saved more than this for each byte of new log. */
 const SAVED_PER_LOG_BYTE = 1.5;
 const PAUSE_MS = 15;
-/** It does not once no entry has come for this long. */
+/** Pacing ends once no entry has arrived for this long. */
 const QUIET_MS = 100;
 /** The rules are evaluated after this much log or applying, and in every turn if data is paged or files could be freed. */
 const LOOK_BYTES = 64 << 10;
@@ -143,7 +143,10 @@ export class SnapshotSchedule {
     return this.#freed.bytes;
   }
 
-  /** Whether that is much more than it would write. Removals add little to the log, and the cleaner nothing. */
+  /**
+   * Whether the next snapshot would free much more than it writes. The log's size does not show this:
+   * removals add little to it, and the cleaner nothing.
+   */
   get freesMuch(): boolean {
     if (this.freedBytes === 0) return false;
     const { log, options, state } = this.#deps;
@@ -246,7 +249,10 @@ export class SnapshotSchedule {
     return Math.max(this.encodingMs, this.pauseMs) + COST_MS_PER_BYTE * bytes;
   }
 
-  /** Snapshots by reference are taken in rounds, where the lowest draw of all nodes would count. */
+  /**
+   * The factor that spreads snapshots in time. It is fixed for snapshots by reference: they are taken in
+   * rounds, where the lowest random value of all nodes would always win.
+   */
   get #factor(): number {
     return this.#deps.state.savesByReference ? 1 + SPREAD / 2 : this.#spread;
   }

@@ -51,7 +51,10 @@ class Transfer {
   /** See `SnapshotManifest.damagedSlots`. */
   damagedSlots: number[] = [];
   isReading = false;
-  /** Memory of the chunks that the socket may still read, and of earlier ones. New memory would cost more than all else. */
+  /**
+   * Buffers of the chunks that the socket may still read; `spare` has those of earlier chunks. They are
+   * reused because allocation would dominate the cost of a transfer.
+   */
   sent: { readonly end: number; readonly memory: SharedArrayBuffer }[] = [];
   readonly spare: SharedArrayBuffer[] = [];
   /** When the transfer last made progress. It moves with every ack, and while this node waits for its own disk. */
@@ -121,7 +124,7 @@ export class SnapshotTransfers {
   send(peer: NodeId, hasState = false): void {
     const { role, term } = this.#deps.core;
     this.#term = role === 'leader' ? term : 0;
-    // The current transfer will end by itself, and its snapshot is good enough, because the log is kept from there on.
+    // The current transfer is left to finish. Its snapshot is sufficient, because the log after it is kept.
     if (this.#transfers.has(peer)) return;
     this.#waiting.set(peer, hasState);
     this.#startDue();
@@ -166,7 +169,10 @@ export class SnapshotTransfers {
     transport.flush();
   }
 
-  /** Called when this node no longer leads. Transfers of page files go on: no other node could continue them. */
+  /**
+   * Called when this node no longer leads. Transfers of page files continue, because no other node could
+   * resume them.
+   */
   resign(): void {
     this.#term = 0;
     this.#waiting.clear();

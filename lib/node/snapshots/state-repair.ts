@@ -19,8 +19,8 @@ export interface StateRepairDeps extends Pick<
 const HAND_OVER_TIMEOUTS = 10;
 
 /**
- * Replaces the state of a node with the leader's: because a bad page cannot be repaired by itself, or because it differs
- * from what clients were told. Its log is right, so it keeps storing entries and voting.
+ * Replaces the state of a node with the leader's: because a bad page cannot be repaired individually, or
+ * because it differs from what clients were told. Its log is right, so it keeps storing entries and voting.
  */
 export class StateRepair {
   readonly peerFrames: PeerFrames = {
@@ -33,7 +33,10 @@ export class StateRepair {
   wantedIndex: Index = 0;
   /** Whether the reason is a bad page. Then all else in the state is right. */
   isForPage = false;
-  /** Whether the node can do without. It then takes no snapshot with damage, for which it might give up a last copy. */
+  /**
+   * Whether the snapshot only saves time. The node then refuses one with damage, for which it might give up
+   * the last copy of some data.
+   */
   isOptional = false;
   /** A learner that has got past this node's bad page; else 0. */
   source: NodeId = 0;
@@ -103,7 +106,8 @@ export class StateRepair {
   handleWanted(peer: NodeId, index: Index): void {
     const { core, log, snapshots, transfers } = this.#deps;
     if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter)) return;
-    // One that the log no longer reaches cannot say what it lacks, and would never be offered a damaged snapshot.
+    // A peer that is behind the start of the log cannot report which pages it lacks, and would never be
+    // offered a damaged snapshot.
     const hasState = core.progressOf(peer)?.state !== 'snapshot';
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, hasState);
     else if (!snapshots.isRunning) snapshots.ask('repair of a peer');

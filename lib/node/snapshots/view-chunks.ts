@@ -109,7 +109,10 @@ function successorOf({ bad }: Pager, { address, file, pool }: BadPage): BadPage 
   return page?.file === file ? page : undefined;
 }
 
-/** A missing file counts as lost only after ten election timeouts. For several, these should pass at the same time. */
+/**
+ * Checks all page files for truncation at once. A missing file counts as lost only after ten election
+ * timeouts, and those waits should overlap.
+ */
 async function findShortFiles(pager: Pager): Promise<void> {
   const { byNumber, device } = pager.files!;
   const files = [...byNumber.values()].filter(

@@ -53,7 +53,8 @@ export async function replayChecked(
     for (const { index } of files.read()) through = Math.max(through, index);
     return { bytes: 0, busyMs: 0, divergence, unchecked: { through, nextStep } };
   };
-  // Some may not be committed, but then the node has not applied the entries that they name.
+  // Some of these amendments may be uncommitted, but then the node has not applied the entries that they
+  // name.
   state.refusals.amended = refusedBy(log.recovery.configs);
   const replay = new Replay(state, effects, log, runtime, nextStep);
   try {

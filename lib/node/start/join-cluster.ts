@@ -8,7 +8,7 @@ import { mustKnowFeatures } from '../peers/peer-registry.ts';
 
 /**
  * Finds out which cluster a node with a new directory joins: asks the addresses it was given until a member answers.
- * The node cannot calculate the id by itself, because it is a hash of the members with which the cluster began.
+ * The node cannot calculate the cluster ID, because it is a hash of the members with which the cluster began.
  *
  * @throws CordwoodError `UNREACHABLE` if no member answers in time, `WRONG_CLUSTER` if they are of another cluster,
  * `ID_RETIRED` or `INCARNATION_CHANGED` if the node's id is taken

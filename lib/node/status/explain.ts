@@ -35,7 +35,8 @@ export function explain(
   const isOver = node.failure !== null || node.loop.stopped || node.registry.removal !== null;
   const findings = isOver ? aboutNode(node) : [...aboutAll(node, onlyCheap), ...added()];
   const problems = findings.filter(({ severity }) => severity === 'problem');
-  // Lost data fails alone, and must not hide what stops all calls.
+  // Prefer any other problem to `DATA_LOST`, which fails only some calls and must not hide a problem that
+  // stops all of them.
   const worst = problems.find(({ code }) => code !== 'DATA_LOST') ?? problems[0];
   return {
     id: node.options.id,
@@ -65,7 +66,7 @@ function aboutAll(node: DescribedNode, onlyCheap: boolean): Finding[] {
     ...node.activation.findings(),
     ...(node.environment.findings?.() ?? []),
     ...node.answers.findings(),
-    // Replicas add joining nodes by themselves.
+    // Replicas add joining nodes automatically.
     ...(node.options.slot === null ? aboutJoiningNodes(node.core.config, node.joiningNodes.waiting) : []),
     ...node.components.findings(onlyCheap),
   ];
@@ -118,7 +119,8 @@ function aboutMembers({ core, membership }: DescribedNode): Finding[] {
 
 function inShort(node: DescribedNode, findings: readonly Finding[]): string {
   const warnings = findings.filter(({ severity }) => severity === 'warning');
-  // One queue stands for all, which may be many. So does one page.
+  // The summary shows only the first warning about work and the first about damaged pages, because there may
+  // be many.
   const kindOf = (one: Finding): unknown =>
     one.topic === 'work' ? one.topic : one.code === 'PAGES_DAMAGED' ? one.code : one;
   const shown = warnings.filter((one) => one === warnings.find((other) => kindOf(other) === kindOf(one)));

@@ -1,9 +1,9 @@
 import type { Finding } from '../../util/finding.ts';
 import { RepeatLimiter } from '../../util/repeat-limiter.ts';
 
-/** An election or a slow fsync ends sooner. */
+/** How long a problem must last to be announced. An election or a slow fsync ends sooner. */
 const PROBLEM_MS = 5_000;
-/** The restart of another node ends sooner. */
+/** How long a warning must last to be announced. The restart of another node ends sooner. */
 const WARNING_MS = 60_000;
 /** Findings about work have thresholds of their own. This only skips those that a node shows while it catches up. */
 const WORK_MS = 15_000;

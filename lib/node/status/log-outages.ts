@@ -1,7 +1,10 @@
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
 
-/** An election takes less than this. The pauses between warnings then double. */
+/**
+ * The delay before the first warning, which is longer than an election. The pauses between warnings then
+ * double.
+ */
 const FIRST_MS = 5_000;
 const LONGEST_PAUSE_MS = 300_000;
 

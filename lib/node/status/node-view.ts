@@ -14,10 +14,10 @@ import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.
 /**
  * Reports the state of a node: to the program that embeds it, to clients and to the `cordwood` command.
  *
- * `status` has the facts, and `explain` judges them. The metrics contain the status, and the summary for other nodes
- * (lib/node/telemetry) is made from both. They remain separate types because each is published, in the API or on the wire.
- * Only the report (report-sender.ts) reads the parts by itself: leaders decide by it, so it is sent all the time, and must
- * not cost a whole status.
+ * `status` has the facts, and `explain` judges them. The metrics contain the status, and the summary for
+ * other nodes (lib/node/telemetry) is made from both. They remain separate types because each is published,
+ * in the API or on the wire. Only the report (report-sender.ts) reads the components directly: leaders decide
+ * by it, so it is sent all the time, and must not cost a whole status.
  */
 export class NodeView {
   readonly #node: DescribedNode;

@@ -171,7 +171,7 @@ export interface IntegrityStatus {
   readonly repairedBytes: number;
   /** Damaged files that the node has rebuilt from their parity, or replaced with a snapshot. */
   readonly repairedFiles: number;
-  /** Places in the log that the node has repaired by itself. */
+  /** Places in the log that the node has repaired without help from peers. */
   readonly logCorrections: number;
   /** Damaged entries of the log that other nodes have supplied. */
   readonly repairedEntries: number;

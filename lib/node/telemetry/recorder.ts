@@ -20,7 +20,7 @@ export type Figure = (typeof FIGURES)[number];
 
 /** The current figures of a node: totals since its start, and measurements since the last call. */
 export interface Measured {
-  /** Write frames that the cluster has carried out. */
+  /** Write frames that the cluster has applied. */
   readonly writes: number;
   readonly commit: LatencySummary | null;
   readonly sync: LatencySummary | null;

@@ -12,7 +12,7 @@ import { vacuumPages } from './page-vacuum.ts';
 
 /** How often a vacuum polls the condition that it waits for. */
 export const POLL_MS = 20;
-/** Clients wait for this many steps, or this many reads from the disk. */
+/** The vacuum yields to clients after this many steps, or this many disk reads. */
 const STEPS_AT_ONCE = 16;
 const READS_AT_ONCE = 2;
 /** In election timeouts: how long it waits for pages that the disk does not deliver. They are tried again every ten. */
@@ -72,7 +72,7 @@ export class NodeVacuum {
   /** Removes what was deleted up to the entry `index`. Unless the request `isNew`, an earlier vacuum may count for it. */
   ask(index: Index, isNew: boolean): VacuumProgress {
     const { core } = this.#deps;
-    // It would wait for that entry, and all later requests with it.
+    // Refuse an index beyond the log: the vacuum would wait for that entry, and block all later requests.
     if (core.role === 'leader' && index > core.lastIndex)
       throw new CordwoodError('BAD_OPTION', `the log has no entry ${index}`);
     if (isNew || index > Math.max(this.#wantedIndex, this.#doneIndex)) {
@@ -141,7 +141,7 @@ export class NodeVacuum {
 
   #checkLosses(waitedMs: number): void {
     const { electionTimeoutMs, state } = this.#deps;
-    // The removal of that data may be on its way.
+    // Wait first: a command that removes the lost data may be in flight.
     if (waitedMs <= electionTimeoutMs) return;
     const lost = [...state.pager.bad.all()].filter(({ missing }) => missing?.isLost === true);
     if (lost.some(({ absence, isCorrupt }) => isCorrupt || absence !== null))

@@ -2,7 +2,7 @@ import type { Pager } from '../../bytes/paging/pager.ts';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { SlabWiper } from '../../bytes/slab-wiper.ts';
 
-/** Yields what it waits for, or null if it can go on at once. */
+/** A generator that yields what it waits for, or null if it can continue at once. */
 export type Steps<Result> = Generator<string | null, Result, undefined>;
 
 /**
