@@ -27,9 +27,9 @@ export interface LogStore {
   poll(): void;
 
   /**
-   * Whether the log calls `onDurable` by itself, as it does at first. Otherwise the caller learns what is durable from
-   * its next `poll`, or when an ack could not be sent without the node: each call that wakes a sleeping thread costs
-   * more than a hundred commands.
+   * Whether the log calls `onDurable` automatically, as it does at first. Otherwise the caller learns what is
+   * durable from its next `poll`, or when an ack could not be sent without the node: each call that wakes a
+   * sleeping thread costs more than a hundred commands.
    */
   announce(wanted: boolean): void;
 
@@ -187,7 +187,7 @@ export interface DurableAck {
   readonly channel: AckChannel | null;
 }
 
-/** A connection to the leader that the log may use by itself while the node does not use it. */
+/** A connection to the leader that the log may use directly while the node does not use it. */
 export interface AckChannel {
   /** Returns false if the frame was not sent, so that the node has to send it. */
   send(frame: Uint8Array): boolean;
@@ -384,7 +384,7 @@ export interface SnapshotParity {
   addParity(): Promise<void>;
 }
 
-/** What a node with page files needs of its snapshots besides. */
+/** The additional snapshot operations that a node with page files needs. */
 export interface PagedSnapshotStore extends SnapshotStore, SnapshotParity {
   /** Whether a snapshot that has been replaced is still on the disk, because it is being read. */
   readonly keepsOlder: boolean;

@@ -7,8 +7,9 @@ import { type Disk, readSmallFile, replaceSmallFile, writeFully } from '../disk/
 /** A file ends after the write that makes it this large. */
 const FILE_BYTES = 1 << 20;
 /**
- * So many of the files that a snapshot covers are kept. Followers hear of a commit later than the client does. If all nodes
- * stop in between and start with other code, only these records show which of them has answered.
+ * The number of files to keep although a snapshot covers them. Followers learn of a commit later than the
+ * client does. If all nodes stop in between and start with other code, only these records show which node has
+ * answered.
  */
 const KEPT_FILES = 2;
 const MAX_FILE_BYTES = 64 << 20;
@@ -42,7 +43,7 @@ export interface Divergence {
   readonly sum?: number | undefined;
   /** The node from which it differs. */
   readonly peer: NodeId;
-  /** Whether this node has told clients of its own history, too. */
+  /** Whether this node has also given clients results from its own history. */
   readonly isUndecidable: boolean;
   /** Whether an operator has chosen the state of `peer`. */
   readonly isSettled?: boolean | undefined;

@@ -73,7 +73,7 @@ export class DataDirectory {
   readonly lockRemark: LockRemark | null;
   /** The small files whose parity `repairSmallFiles` could not write, each with the reason. */
   readonly parityFaults: Map<string, string> = new Map();
-  /** Called when a file is added to those. */
+  /** Called when a file is added to `parityFaults`. */
   onParityFault: (file: string, fault: string) => void = () => undefined;
   readonly #lock: DirectoryLock;
   readonly #inode: string | null;
@@ -131,7 +131,8 @@ export class DataDirectory {
     if (before.join() === features.join()) return;
     const next = features.length === 0 ? identity : { ...identity, features };
     try {
-      // A node with a full disk goes on, and so must learn what the others activate.
+      // A node with a full disk keeps running, so it must be able to record the features that the others
+      // activate.
       untilRoom(
         () => this.files.setIdentity(disk, next),
         () => new Reserve(disk, `${this.path}/${LOG_DIRECTORY}`, 0).release(),
@@ -205,7 +206,8 @@ export class DataDirectory {
 
   /** Null if the directory is not lost, or if the disk cannot tell. */
   #whyLost(): Promise<CordwoodError | null> {
-    // Two renewals of the lock at once would take each other for another process.
+    // Callers share one check: two concurrent renewals of the lock would mistake each other for another
+    // process.
     return (this.#lockCheck ??= this.#checkLock().finally(() => (this.#lockCheck = null)));
   }
 

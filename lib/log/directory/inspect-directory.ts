@@ -90,7 +90,7 @@ export interface DirectoryReport {
 }
 
 export interface RepairReport {
-  /** The entries that must come from other nodes. If there are none, a start repairs the log by itself. */
+  /** The entries that must come from other nodes. If there are none, a start repairs the log without help. */
   readonly missing: readonly EntryRange[];
   /** The last entry of the log. If that is not exact, later ones may be missing too. */
   readonly ending: LogEnding;
@@ -268,7 +268,7 @@ function readOrReport<T>(problems: LogDamage[], file: string, read: () => T): T 
   }
 }
 
-/** What a start repairs, because a file and its parity make up for each other. */
+/** Reports damage that a start repairs, because a file and its parity can each rebuild the other. */
 function harmlessDamageOf(disk: Disk, path: string, isMended: boolean): LogDamage[] {
   const files = [
     ...(isMended ? [path] : []),

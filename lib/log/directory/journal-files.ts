@@ -28,7 +28,10 @@ export interface JournalFiles {
   inherited?(): InheritedJournal | null;
 }
 
-/** A number that names the last time that the node went on without a part of its journal. Neither call throws. */
+/**
+ * A number that identifies the last time that the node continued without a part of its journal. Neither call
+ * throws.
+ */
 export interface JournalGap {
   read(): number | null;
   write(gap: number): void;

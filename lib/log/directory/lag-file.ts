@@ -14,8 +14,8 @@ export interface Lag {
 }
 
 /**
- * Remembers that the backup is behind. While the store is down, nothing else tells a node that has restarted for how long.
- * It serves only monitoring, so a disk that fails is ignored.
+ * Records since when the backup has been behind. While the store is down, a restarted node has no other way
+ * to know that. The file serves only monitoring, so disk errors are ignored.
  */
 export class LagFile {
   readonly #disk: Disk;

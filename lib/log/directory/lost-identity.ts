@@ -44,7 +44,7 @@ export function identityFromLog(
     if (own !== undefined)
       return { ...rest, ...own, clusterId, ...(machine === undefined ? {} : { machine }) };
   }
-  // A node does not meet itself.
+  // A node's list of peers never contains the node itself, so it is the member that is missing there.
   const own = candidates.find(({ nodeId }) => !report.peers.some(([id]) => id === nodeId));
   return others.length > 0 || own === undefined ? null : { ...rest, ...own, clusterId: UNKNOWN };
 }

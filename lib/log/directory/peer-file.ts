@@ -116,7 +116,7 @@ export class PeerFile {
     return this.#known.bytes ?? null;
   }
 
-  /** Whether the file exists, and has never been begun anew after damage. */
+  /** Whether the file exists, and has never been recreated after damage. */
   get isComplete(): boolean {
     return this.bytes !== null && this.#known.isPartial !== true;
   }

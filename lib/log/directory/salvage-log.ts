@@ -130,7 +130,10 @@ export class SalvagedLog {
     );
   }
 
-  /** Reads past damage, with copies from those of `others` that this node has met. With `end`, the log goes on to there. */
+  /**
+   * Reads past damage, using copies from those of `others` that this node has met. With `end`, the log is
+   * extended to that entry.
+   */
   completeFrom(others: readonly SalvagedLog[], end?: EntryId): void {
     if (end === undefined && this.#entries === null && others.length > 0) return;
     const copies = new EntryCopies();
@@ -148,7 +151,8 @@ export class SalvagedLog {
       index,
       term: term || this.hardState.term,
     });
-    // What was compacted is the snapshot's to have. A log without it would make a state that never existed.
+    // Compacted entries can come only from a snapshot. A log that lacks them would produce a state that never
+    // existed.
     const compacted = Math.max(remains.firstIndex - 1, this.#unreadableIndex());
     if (entries.every(({ isWhole }) => !isWhole) || (lost[0] !== undefined && lost[0].first <= compacted))
       return;
@@ -166,7 +170,9 @@ export class SalvagedLog {
     }
   }
 
-  /** Lets the log go on to the end of `best`, unless an entry would then be lost or in doubt that is not so there. */
+  /**
+   * Extends the log to the end of `best`, unless that adds lost or doubtful entries that are sound in `best`.
+   */
   catchUpWith(best: SalvagedLog, others: readonly SalvagedLog[]): void {
     const { lastIndex, lastTerm, lastTimeMs, config, lost, doubtful } = this;
     if (lastIndex === best.lastIndex && lastTerm === best.lastTerm && this.#entries === null) return;
@@ -363,7 +369,8 @@ function usableFiles(
   const found = findLog(disk, logDirectory, owner);
   const readable = snapshots.find(({ snapshot }) => snapshot !== null);
   const whole = snapshots.find(({ problem }) => problem === null);
-  // The log may still have all that damaged pages held.
+  // Prefer an older, intact snapshot if the log can rebuild everything that the newer one's damaged pages
+  // held.
   const isCovered = found.image.lastIndex >= (readable?.snapshot!.meta.index ?? 0) && found.damage === null;
   const newest = isCovered && followsOn(found.image, whole?.snapshot!.meta ?? null) ? whole : readable;
   const { meta = null, sizeBytes: afterBytes = 0, pages = [] } = newest?.snapshot ?? {};

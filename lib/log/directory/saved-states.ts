@@ -8,7 +8,7 @@ import { type SalvagedTail, salvageTail } from './salvage-log.ts';
 const NAME = /^replaced-\d+-\d+\.backup$/;
 const UNDONE = /^undone-\d+-\d+(-unlisted-\d+)?\.txt(\.tmp)?$/;
 const UNFINISHED = 'replaced.unfinished';
-/** The node's own thread waits for each sync. */
+/** Limits the bytes for each fsync, because the node's own thread waits for it. */
 const SYNC_BYTES = 1 << 20;
 
 /** What a data directory keeps after damage: states that a snapshot has replaced, undone commands, and the list of damaged files. */
@@ -56,7 +56,10 @@ export class SavedStates {
       .flatMap((name) => (names.test(name) ? `${this.#directory}/${name}` : []));
   }
 
-  /** Leaves out the empty files, with which an operator lets the node go on without a copy. */
+  /**
+   * Returns the saved states, without the empty files with which an operator lets the node continue without a
+   * copy.
+   */
   savedPaths(): string[] {
     return this.paths().filter((path) => sizeOfFile(this.#disk, path) > 0);
   }

@@ -68,7 +68,7 @@ export function makeRoomForThread(user: ReserveUser): boolean {
   const needed = LOOP_FILES + PLACES[user];
   let free = 0;
   while (free < needed && takeOne()) free++;
-  // Too few would only be lost to the program.
+  // Hand over all the places or none: too few would not start the thread, and the program would take them.
   const handsOver = free < needed && held.length >= needed;
   // The two threads share this thread's margin.
   giveUp(handsOver ? needed + margin() / 2 : free);

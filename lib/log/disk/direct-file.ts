@@ -6,7 +6,7 @@ import { diskErrorCode } from './disk-error.ts';
 /** Position, length and memory address of direct writes are multiples of this. No disk in use has larger sectors. */
 const PAGE_BYTES = 4096;
 const STAGE_BYTES = 1 << 20;
-/** For so long, a write waits for a page that the disk does not deliver. */
+/** How long a write retries reading a page that the disk fails to deliver. */
 export const INSIST_MS = 10_000;
 const RETRY_MS = 100;
 

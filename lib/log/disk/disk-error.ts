@@ -49,7 +49,10 @@ export function isOutOfFiles(error: unknown): boolean {
   return code === 'EMFILE' || code === 'ENFILE';
 }
 
-/** Whether a file could not be opened for a reason that may pass. Unlike a write or a sync, that can safely be repeated. */
+/**
+ * Whether a file could not be opened for a reason that may be transient. Unlike a write or a sync, an open
+ * can safely be retried.
+ */
 export function mayOpenLater(error: unknown): boolean {
   return (
     isOutOfFiles(error) ||
@@ -57,7 +60,9 @@ export function mayOpenLater(error: unknown): boolean {
   );
 }
 
-/** Whether a file has been deleted, or may not be opened. Unlike a fault of the disk, that does not pass by itself. */
+/**
+ * Whether a file has been deleted, or may not be opened. Unlike a fault of the disk, that is not transient.
+ */
 export function isOutOfReach(error: unknown): boolean {
   const code = diskErrorCode(error);
   return code === 'ENOENT' || code === 'EACCES';
@@ -76,7 +81,7 @@ export function unlessDeleted(action: () => void): boolean {
 
 /** The reason reported for data that the disk cannot read. It counts as damaged although its bytes were never seen. */
 export const UNREADABLE = 'the disk cannot read it (EIO)';
-/** The same for a page whose error is not known, and may pass. */
+/** The reason reported for a page whose read error is unknown, and may be transient. */
 export const NOT_DELIVERED = 'the disk failed to read a page record';
 
 /**

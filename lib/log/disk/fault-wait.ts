@@ -4,13 +4,19 @@ import { pause, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
 import { lackedDescriptors } from '../../util/open-files.ts';
 import { diskErrorCode, systemError } from './disk-error.ts';
 
-/** How long a disk may fail as a whole. One file gets half of that. */
+/** How long to wait for a disk that fails as a whole. A single failing file gets half of that time. */
 export const FAULT_MS = 10_000;
 const RETRY_MS = 50;
-/** Further files that fail alone are not waited for: there may be thousands. */
+/**
+ * After this many files have failed on a working disk, further ones are not waited for: there may be
+ * thousands.
+ */
 const MAX_BAD_FILES = 3;
 
-/** Whether an error may be gone in a moment, and its call can be repeated. That of another thread has only its message left. */
+/**
+ * Whether an error may be transient, so that its call can be retried. It tests the message, because an error
+ * from another thread has lost its code.
+ */
 export function isPassingFault(error: unknown): boolean {
   return lackedDescriptors(error) || /\bEIO\b(?![^']*, (?:write|fsync|fdatasync))/.test(messageOf(error));
 }
@@ -33,8 +39,9 @@ export async function outlastFault<T>(
 }
 
 /**
- * Tells a bad sector from a disk that is away, which both answer EIO. Readers take that code for damage, and drop or replace
- * the file. So they get it only if it lasts while the rest of the disk works. The thread is blocked meanwhile.
+ * Distinguishes a bad sector from an unavailable disk, which both report EIO. Readers treat EIO as damage,
+ * and drop or replace the file, so they get it only if it persists while the rest of the disk works. The
+ * thread is blocked meanwhile.
  */
 export class FaultWait {
   /** Set once the disk has stayed away. Its code is not EIO. */
@@ -48,7 +55,10 @@ export class FaultWait {
     this.#limitMs = limitMs;
   }
 
-  /** Throws the `failure`. Someone may have caught it, and drawn conclusions from a file that was never read. */
+  /**
+   * Throws the `failure` again. A caller may have caught it, and drawn conclusions from a file that was never
+   * read.
+   */
   check(): void {
     if (this.failure !== null) throw this.failure;
   }
@@ -66,7 +76,7 @@ export class FaultWait {
         const waitedMs = performance.now() - startMs;
         const isLasting = waitedMs >= this.#limitMs / 2 || bad.has(path) || bad.size >= MAX_BAD_FILES;
         const works = this.#diskWorks();
-        // Both before and after the call, because the disk may just have come back.
+        // The disk must have worked both before and after the call, because it may only just have come back.
         if (worked && works && isLasting) {
           if (bad.size < MAX_BAD_FILES) bad.add(path);
           throw error;

@@ -73,7 +73,8 @@ export class GradualRemoval {
     file.bytes = Math.max(0, file.bytes - Math.max(STEP_BYTES, Math.floor(STEP_SHARE * this.bytes)));
     try {
       fs.ftruncateSync(file.fd, file.bytes);
-      // A journal would collect the steps of several seconds, and free them together.
+      // Sync each step. Otherwise the file system's journal would collect the steps of several seconds, and
+      // free them together.
       fs.fdatasyncSync(file.fd);
     } catch {
       file.bytes = 0;

@@ -43,8 +43,8 @@ type NameChange =
  */
 export class MemoryDisk implements Disk {
   /**
-   * Called before each call is carried out. If it throws, the call fails and the file is unchanged; for a read or
-   * write, a returned number limits how many bytes are moved.
+   * Called before each call is executed. If it throws, the call fails and the file is unchanged; for a read
+   * or write, a returned number limits how many bytes are moved.
    */
   onCall: ((call: DiskCall) => number | undefined) | null = null;
   /** Total size of all files. Writes beyond it fail with `ENOSPC`, and so does creating a file once it is reached. */

@@ -22,7 +22,10 @@ export class NodeDisk implements Disk {
   faults: FaultWait | null = null;
   /** Whether a removal waits a moment while another program has the file open. */
   waitsToRemove = true;
-  /** Set by a thread that lives long enough to take its steps. */
+  /**
+   * Frees the space of removed files gradually. Only a thread that lives long enough to run the steps sets
+   * this.
+   */
   removal: GradualRemoval | null = null;
   /** Called once, for the first directory whose names the file system cannot make durable. */
   onUnsynced: (directory: string, answer: Error) => void = () => {};
@@ -149,7 +152,8 @@ export class NodeDisk implements Disk {
   }
 
   mkdir(path: string): void {
-    // Only the look can be repeated: a new directory's name is synced.
+    // Wait out disk faults with a lookup first. The creation cannot be retried, because it syncs the new
+    // directory's name.
     if (this.faults !== null) this.exists(path);
     makeDirectory(path);
   }
@@ -169,7 +173,7 @@ export class NodeDisk implements Disk {
   }
 
   syncDirectory(path: string): void {
-    // Windows cannot open a directory as a file; NTFS journals names by itself.
+    // Windows cannot open a directory as a file; NTFS journals names automatically.
     if (process.platform === 'win32') return;
     const answer = withFile(this, this.#open(path, 'r', true), (fd) => syncNames(fd, path));
     if (answer === null || this.#reportedUnsynced) return;
@@ -213,9 +217,10 @@ export class NodeDisk implements Disk {
   }
 
   /**
-   * Retries when no file descriptor is free, not even in the reserve. Sockets use descriptors too, and other code in the
-   * process opens some, so the shortage is not the disk's fault. `insists`: also after EIO, because a write depends on it,
-   * whose failure would stop the node. A reader has other sources, and must not hold up the writes.
+   * Retries when no file descriptor is free, not even in the reserve. Sockets use descriptors too, and other
+   * code in the process opens some, so the shortage is not the disk's fault. With `insists`, it also retries
+   * after EIO, because a write depends on the file, and a failed write stops the node. A reader has other
+   * sources, and must not hold up the writes.
    */
   #whenItOpens<T>(open: () => T, insists: boolean): T {
     for (let waitedMs = 0; ; waitedMs += FILES_INTERVAL_MS) {

@@ -206,7 +206,7 @@ export class DirectLogStore implements LogStore {
     return this.#scrubber.rounds;
   }
 
-  /** Carries out the queued work at once; the results are still delivered as scheduled. */
+  /** Executes the queued work at once; the results are still delivered as scheduled. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;

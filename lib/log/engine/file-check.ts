@@ -26,8 +26,9 @@ const FOLLOWED_BYTES = 256 << 10;
 type BlockPlace = Pick<Segment, 'lastBlock' | 'lastBlockOffset'>;
 
 /**
- * Checks that the next start would find the files of an open log. Writes to a file that was deleted or replaced still
- * succeed, so only a look by its name can tell. It reads little of each file; the scrubber verifies the rest.
+ * Checks that the next start would find the files of an open log. Writes to a file that was deleted or
+ * replaced still succeed, so only a lookup by name shows the loss. It reads little of each file; the scrubber
+ * verifies the rest.
  */
 export class FileCheck {
   readonly #disk: Disk;
@@ -48,7 +49,7 @@ export class FileCheck {
     for (const segment of engine.image.segments) this.#see(segment);
   }
 
-  /** See `LogStore.checkFiles`. Throws if the log cannot go on. */
+  /** See `LogStore.checkFiles`. Throws if the log cannot continue. */
   run({ committedIndex, pages, snapshot }: NeededFiles): CheckedFiles {
     const [disk, engine, path] = [this.#disk, this.#engine, this.#path];
     // A data directory that has just been moved must not be made again: the node stops when it notices.
@@ -122,7 +123,10 @@ export class FileCheck {
     return reader.owner === this.#owner && reader.snapshot.digest === digest;
   }
 
-  /** See `refusalOfLeader`. A start begins with a lower commit index, which must not replace a note that the log still bears out. */
+  /**
+   * Records a committed entry for `refusalOfLeader`. After a start the commit index is lower, and must not
+   * replace a record that still matches the log.
+   */
   #noteCommitted(index: Index): void {
     const { image, votes } = this.#engine;
     if (votes === null || index <= image.prevIndex || index > image.lastIndex) return;
@@ -147,7 +151,7 @@ export class FileCheck {
   }
 }
 
-/** Returns what is wrong with a file. An error that may pass says nothing, and is left to the scrubber. */
+/** Returns what is wrong with a file. A transient error proves nothing, and is left to the scrubber. */
 function probe(file: string, isInPlace: () => boolean): LogDamage[] {
   try {
     return isInPlace() ? [] : [{ file, offset: 0, reason: CHANGED }];

@@ -223,7 +223,8 @@ export class LogEngine {
       this.#state.synced(this.#wholeUpTo());
     });
     onDurable?.();
-    // Without the note, an acknowledged block that rots after a kill would pass for a torn write. No ack waits for it.
+    // Record how far the log reaches. Otherwise an acknowledged block that is corrupted after a kill would be
+    // mistaken for a torn write. No ack waits for this.
     this.#run(() => this.#noteReach());
   }
 

@@ -272,9 +272,10 @@ class SpareSegments {
   }
 
   /**
-   * Takes a segment file out of the log and keeps it as a spare if one is wanted. This is durable on return: if the
-   * file were written to earlier, a crash could bring it back under its old name with its new content. Returns false if
-   * there is no space to record the removal (see `removeForRoom`); then the file stays what it is.
+   * Takes a segment file out of the log and keeps it as a spare if one is wanted. This is durable on return:
+   * if the file were written to earlier, a crash could make it reappear under its old name with its new
+   * content. Returns false if there is no space to record the removal (see `removeForRoom`); then the file
+   * stays what it is.
    */
   recycle(path: string, fileBytes: number, wantedBytes: number): boolean {
     if (attempt(() => this.#disk.exists(path)) === false) return true;

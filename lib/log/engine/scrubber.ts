@@ -70,7 +70,8 @@ export class Scrubber {
       this.#piecesOfPages = null;
       this.#pieces.next();
     }
-    // Nodes whose logs are beyond repair must still find their bad pages, before `recover` takes those of one.
+    // Keep scrubbing page files while the log is damaged: bad pages must be found before `recover` takes the
+    // pages of a single node.
     else if (this.#piecesOfPages !== null || this.#newest()?.pages !== undefined)
       (this.#piecesOfPages ??= this.#readPagesForever()).next();
   }
@@ -125,13 +126,14 @@ export class Scrubber {
       yield* this.#pause();
     }
     if (reason !== null) this.#report({ file, offset: this.#offset || offsetOfDamage(reason), reason });
-    // On an idle node, the snapshot that replaces a damaged one has the same name, and may rot in its turn.
+    // Forget earlier reports about a sound file: on an idle node, the snapshot that replaces a damaged one
+    // has the same name, and may be damaged later too.
     else for (const key of this.#reported) if (key.startsWith(`${file} `)) this.#reported.delete(key);
   }
 
   *#pause(): Generator<void, void> {
     const isInPages = this.#isInPages;
-    // Otherwise the steps would come faster.
+    // Steps come faster while `isInPages` is set, which would shorten the pause.
     this.#isInPages = false;
     for (let step = 0; step < PAUSE_STEPS; step++) yield;
     this.#isInPages = isInPages;
@@ -210,7 +212,10 @@ export class Scrubber {
     this.#isInPages = false;
   }
 
-  /** Also makes up for the copies of inner pages that are missing or damaged. It leaves their sync to the kernel: appends would wait. */
+  /**
+   * Verifies a page file, and rewrites missing or damaged copies of its inner pages. It does not fsync them,
+   * because appends would wait.
+   */
   *#readPages(dataPath: string, file: NamedPageFile, needs: SpaceNeeds): Generator<void, string | null> {
     const reader = new PageFileReader(this.#disk, dataPath, file);
     const copies = new InnerCopies(this.#disk, reader.path, reader.file);

@@ -32,7 +32,8 @@ export function writeDamaged(disk: Disk, directory: string, numbers: readonly nu
 }
 
 function overwrite(disk: Disk, directory: string, path: string, spare: string, bytes: Uint8Array): void {
-  // The name alone lets a start keep the log, if the file system needs space even to overwrite.
+  // Rename first: if the file system needs space even to overwrite, the name alone still makes the next start
+  // keep the log.
   if (!disk.exists(path)) disk.rename(spare, path);
   disk.syncDirectory(directory);
   withFile(disk, disk.open(path, 'write'), (fd) => {
@@ -46,7 +47,7 @@ export function writeText(disk: Disk, directory: string, name: string, text: str
   try {
     replaceSmallFile(disk, directory, name, Buffer.from(text));
   } catch (error) {
-    // Half a file would keep the last free bytes.
+    // A partial file would occupy the last free bytes.
     attempt(() => disk.unlink(`${directory}/${name}.tmp`));
     throw error;
   }

@@ -15,7 +15,10 @@ const MAX_WAITS = 3;
 /** Calls `run` when the disk has dealt with `bytes`, and a further `afterMs` have passed. */
 type Schedule = (bytes: number, run: () => void, afterMs: number) => void;
 
-/** Page files without a thread, for the simulator. A job is carried out when `schedule` says so, or when it is waited for. */
+/**
+ * Page files without a thread, for the simulator. A job is executed when `schedule` says so, or when it is
+ * waited for.
+ */
 export class DirectPageDevice implements PageDevice {
   readonly lastFile: number;
   readonly slowReadMs: number = 0;
@@ -59,7 +62,8 @@ export class DirectPageDevice implements PageDevice {
   }
 
   state(wait: boolean): JobState {
-    // No time passes here, so further attempts would only use up those that are meant to outlast a fault.
+    // Limit the attempts: no time passes during a simulated wait, so more would only use up the retries that
+    // are meant to outlast a fault.
     if (wait && this.#job !== null && this.#waits++ < MAX_WAITS) this.#perform(this.#job);
     if (typeof this.#outcome !== 'string') throw this.#outcome;
     return this.#outcome;

@@ -31,11 +31,17 @@ const ENTRY_BYTES = HEAD_BYTES + COPY_BYTES;
 const PIECE_BYTES = 64 * ENTRY_BYTES;
 /** A file that never reads back must not grow with each round of the scrubber. */
 const MAX_BYTES = 2 * MAX_FILE_BYTES;
-/** More failed reads are no bad sectors, and a disk may take long for each. */
+/**
+ * Reading stops after this many failures. More would not be isolated bad sectors, and each failed read may
+ * take long.
+ */
 const MAX_FAILURES = 8;
 /** With less free space than this share of its page files, a node refuses growth. */
 const LOW_SHARE = 1 / 20;
-/** A nearly full disk is where all files get rewritten. If new ones left the whole low mark, soon none would have copies. */
+/**
+ * How many low marks must stay free after the copies for a new file. It is below 1 because a nearly full disk
+ * rewrites all files, so with a whole mark, soon no file would have copies.
+ */
 const MARKS_FOR_NEW_FILES = 1 / 3;
 
 export function copiesPathOf(pagePath: string): string {
@@ -75,7 +81,10 @@ export class CopyIndex {
   }
 }
 
-/** The copies of one page file, for those who go through that file from a record on. No method throws. */
+/**
+ * The second copies for one page file, for callers that read or write that file sequentially. No method
+ * throws.
+ */
 export class InnerCopies {
   readonly file: NamedPageFile;
   readonly #disk: Disk;
@@ -96,7 +105,10 @@ export class InnerCopies {
     this.#seen = this.#next = from;
   }
 
-  /** Finds the good copies that exist, and yields between two reads. Returns false if the disk has not told. */
+  /**
+   * Finds the good copies that exist, and yields between two reads. Returns false if disk errors leave that
+   * unknown.
+   */
   *load(): Generator<void, boolean> {
     const disk = this.#disk;
     try {
@@ -177,7 +189,8 @@ export class InnerCopies {
         this.#isUnsynced = true;
       });
     } finally {
-      // Another thread may just have removed both files. It begins with the page file.
+      // Leave no orphaned copies: another thread may just have removed both files. It removes the page file
+      // first.
       if (!disk.exists(this.#pagePath)) disk.unlink(this.#path);
     }
   }

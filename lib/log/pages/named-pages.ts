@@ -10,8 +10,8 @@ import { InnerCopies } from './inner-copies.ts';
 import { GIVEN_UP, isGivenUp, isLoss, pageFilePath } from './page-directory.ts';
 
 /*
- * The page files that a snapshot names, as the threads and tools see them that have no pager. They know nothing of
- * tables, and verify all records, including those that are not in use.
+ * The page files that a snapshot names, for threads and tools that have no pager. These know nothing of page
+ * tables, so they verify all records, including unused ones.
  */
 
 /** An entry of a list: `| number u64 | slot u32 | seed u32 | bytes u32 |`. */
@@ -235,7 +235,10 @@ export class PageStreamReader {
     this.#reader = null;
   }
 
-  /** The second copies are not sent, so they take the places of their records. */
+  /**
+   * Reads a damaged file, and substitutes the second copies for their records, because the file of copies is
+   * not sent.
+   */
   #readMended(file: NamedPageFile, position: number, into: Uint8Array): Uint8Array {
     const path = pageFilePath(this.#dataPath, file.number);
     if (this.#copies?.file !== file) {

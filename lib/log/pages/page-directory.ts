@@ -91,7 +91,10 @@ export function isLoss(error: unknown): boolean {
   return OF_ONE_FILE.includes(diskErrorCode(error));
 }
 
-/** All that a page file has once an operator has given it up. An empty file says nothing: it may be a copy that has failed. */
+/**
+ * The whole content of a page file that an operator has given up. An empty file cannot be the marker, because
+ * a failed copy may leave one too.
+ */
 export const GIVEN_UP: Buffer = Buffer.from('given up\n');
 
 export function isGivenUp(disk: Disk, path: string, size: number): boolean {

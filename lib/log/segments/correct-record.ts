@@ -6,14 +6,17 @@ import { findFlippedBit, flip } from './flipped-bit.ts';
 
 /** The longest bodies in which a flipped bit is corrected. flipped-bit.ts says why there are limits. */
 export const CorrectionLimit: Readonly<Record<'atOnce' | 'suspected' | 'byOperator', number>> = {
-  /** No sector fits into such a body, and other damage passes for one bit in one of a million cases. */
+  /**
+   * The limit for automatic correction. No whole sector fits into such a body, and other damage is mistaken
+   * for one flipped bit in one of a million cases.
+   */
   atOnce: 511,
   /** Such a bit is not corrected, but keeps a last block from being cut off as a torn write. */
   suspected: 64 << 10,
   /** In `recover`, which lists each correction. */
   byOperator: (4 << 20) + (4 << 10),
 };
-/** A longer body with a blank sector has more likely lost that than held it. */
+/** In a longer body, a blank sector is more likely to be damage than data. */
 const MAX_BLANK_BODY_BYTES = 4 << 10;
 
 /** Says how sure the correction of a bit in a record of this size is. */

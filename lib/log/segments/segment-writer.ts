@@ -6,7 +6,10 @@ import { encodeSegmentHeader } from './segment-format.ts';
 /** A block counts as small if this many of them fit into one piece of zeros. */
 export const SMALL_SHARE = 32;
 
-/** How often a segment is written again if its file is deleted meanwhile. That ends, because the whole directory may be gone. */
+/**
+ * How often a segment is written again if its file is deleted meanwhile. There is a limit because the whole
+ * directory may be gone.
+ */
 const START_RETRIES = 8;
 
 /** A file for the next segment, opened for writing. */

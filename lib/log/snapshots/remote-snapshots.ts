@@ -18,7 +18,10 @@ import { pageFileName, pageFileNumber, pageFilePath } from '../pages/page-direct
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';
 
-/** Appends wait for a check, and a snapshot may name 60,000 page files. So it opens this many, and a listing covers the rest. */
+/**
+ * The number of page files that one check opens; a directory listing covers the rest. Appends wait for the
+ * check, and a snapshot may name 60,000 files.
+ */
 const PAGES_PER_CHECK = 64;
 
 type Method =

@@ -28,9 +28,9 @@ export interface RecoveredSnapshots {
   readonly unreadable: readonly { readonly path: string; readonly reason: string; readonly index: number }[];
   /** The file of `latest`, if it was damaged and its parity has made up for that. */
   readonly repaired?: string;
-  /** Those of `latest`. */
+  /** The missing or truncated page files of `latest`. */
   readonly shortPages?: ShortPages;
-  /** Those of a snapshot that counts as unreadable because of them. */
+  /** The missing or truncated page files of a snapshot that counts as unreadable because of them. */
   readonly replaceablePages?: ShortPages;
 }
 
@@ -148,7 +148,8 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
     if (!deep) giveUpIfAsked(disk, dataPathOf(file), pages);
     const shortPages = deep ? null : findShortPages(disk, dataPathOf(file), pages);
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
-    // While the file stays damaged, its parity is all that the next start has.
+    // Do not renew the parity of a file that is still damaged: the next start needs the old parity to read
+    // it.
     const isSound = deep || (mended?.save() ?? true);
     const parityFault = !deep && isSound ? renewParity(disk, file) : null;
     const problem = damagedPages[0]?.reason ?? null;

@@ -58,7 +58,7 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
       send({ kind: 'snapshots', latest }),
     );
     faults.check();
-    // From now on, appends would wait behind a read.
+    // Stop waiting out disk faults: from now on, appends would be stuck behind a read that is being retried.
     disk.faults = null;
   } catch (error) {
     send({ kind: 'failed', error: toPlainError(diskError(faults.failure ?? error)) });
