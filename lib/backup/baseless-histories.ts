@@ -9,7 +9,10 @@ export interface Baseless {
   readonly toMs: number;
 }
 
-/** Lists those that go on after `afterMs`. Passing over one would give an older state as if it were the latest. */
+/**
+ * Lists the histories without a base that continue after `afterMs`. Ignoring one would restore an older state
+ * as if it were the latest.
+ */
 export async function listBaseless(
   repository: Repository,
   extents: readonly Extent[],

@@ -24,14 +24,17 @@ export interface Target {
   readonly timeMs?: number | undefined;
   /** Instead of `timeMs`: on the wall clocks. */
   readonly wallMs?: number | undefined;
-  /** Begin with the base for that state, but go on to the end of its history. */
+  /** Begin with the base for that state, but continue to the end of its history. */
   readonly continues?: boolean | undefined;
   readonly index?: Index | undefined;
   /** The name of a history, or `<name>/<writer>` for one branch of it. */
   readonly history?: string | undefined;
   /** The `clusterTagOf` a cluster that is known to be running. For a time, its own histories go first. */
   readonly cluster?: string | undefined;
-  /** Begin with the newest base, also if it has gaps that an older one has not; and take an older journal for a missing one. */
+  /**
+   * Begin with the newest base even if it has gaps that an older base lacks, and use an older journal if one
+   * is missing.
+   */
   readonly acceptsGaps?: boolean | undefined;
   /** The caller reads no journal, so it may be missing. */
   readonly skipsJournal?: boolean | undefined;
@@ -45,7 +48,10 @@ export interface Extent {
   readonly fromMs: number;
   readonly toMs: number;
   readonly lastIndex: Index;
-  /** When its cluster was last known to run, and whether it has said that it goes on in silence. */
+  /**
+   * When its cluster was last known to run. `isResting`: the cluster has recorded that it is idle but still
+   * running.
+   */
   readonly seenMs: number;
   readonly isResting: boolean;
   /** The highest `Writer.claim` at its end. */
@@ -90,9 +96,9 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
 
 /**
  * Chooses the history that has `target`. `passedOver` are those of copies and of other clusters that have it, too. Their
- * writers came later, so the first is probably the one that is meant. `outlived` have given way only because of their times.
+ * writers came later, so the first is probably the one that is meant. `outlived` were ruled out only by their timestamps.
  *
- * @throws CordwoodError `NOT_FOUND`; `CONFLICT` if nothing speaks for one of several
+ * @throws CordwoodError `NOT_FOUND`; `CONFLICT` if several histories fit equally well
  */
 export function chooseHistory(
   extents: readonly Extent[],
@@ -182,7 +188,10 @@ export function originIn(later: Extent, earlier: Extent): Origin | undefined {
   return later.origins.find(({ other }) => other === number);
 }
 
-/** Returns the histories that have gone on with the data of `extent`, and those of them that have taken its place. */
+/**
+ * Returns the histories that have continued with the data of `extent`, and those of them that have replaced
+ * it.
+ */
 export function heirsOf(extent: Extent, extents: readonly Extent[]): { all: Extent[]; successors: Extent[] } {
   const all = extents.filter((other) => follows(other, extent));
   return { all, successors: all.filter((other) => succeeds(other, extent)) };
@@ -209,12 +218,16 @@ function ends(other: Extent, one: Extent, timeMs: number): boolean {
   return succeeds(other, one) || outlives(other, one, timeMs);
 }
 
-/** Whether `other` descends from `one`, and that had ended. Only where there is no record do their names decide. */
+/**
+ * Whether `other` descends from `one`, and `one` had ended by then. Their names decide only if there is no
+ * record.
+ */
 function succeeds(other: Extent, one: Extent): boolean {
   const origin = originIn(other, one);
   if (origin === undefined ? !follows(other, one) : !isSuccession(origin)) return false;
   if (other.claim > one.claim) return true;
-  // Silence says nothing of a cluster that is idle: `other` may be a drill beside it.
+  // An idle cluster's silence does not show that it has ended: `other` may be a test restore that runs beside
+  // it.
   const hasEnded = !one.isResting || other.seenMs > one.seenMs + ENDED_AFTER_MS;
   // The last upload of an earlier leader may arrive after the record. Only one cluster's times can be compared.
   const isComparable = origin === undefined || other.history.cluster === one.history.cluster;

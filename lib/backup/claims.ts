@@ -21,7 +21,7 @@ export class Claims {
   readonly #repository: Repository;
 
   constructor(repository: Repository) {
-    // They hold no data, and must be readable whichever key a node has.
+    // Claims are not encrypted: they hold no data, and must be readable whichever key a node has.
     this.#repository = repository.with({ keys: [] });
   }
 

@@ -23,11 +23,16 @@ const BROTLI = 1;
 const AES_GCM = 1;
 /** The fastest level that finds repeats. */
 const QUALITY = 1;
-/** That level looks no further back. With a larger window, each thread of the pool keeps a buffer of twice its size. */
+/**
+ * That level uses no larger window. A larger one would make each thread of the pool keep a buffer of twice
+ * its size.
+ */
 const WINDOW_BITS = 18;
 /** Random values between short keys shrink by 4 %, and unpacking them would double the CPU time of a restore. */
 const WORTHWHILE_SHARE = 7 / 8;
-/** Large content is judged by samples first, because packing it in vain costs as much. */
+/**
+ * Large content is sampled first, because compressing it costs the same CPU time whether or not it shrinks.
+ */
 const [SAMPLES, SAMPLE_BYTES, SAMPLED_FROM_BYTES] = [8, 4 << 10, 512 << 10];
 
 /** An object that is missing, or not as it was written. */
@@ -46,7 +51,7 @@ export class Envelope {
     this.#inlineBytes = inlineBytes;
   }
 
-  /** The result opens under this `name` only, so objects cannot change places. */
+  /** The result can be opened only under this `name`, so one object cannot be substituted for another. */
   async seal(name: string, content: Uint8Array): Promise<Uint8Array> {
     const [key] = this.#keys;
     const isInline = content.length <= this.#inlineBytes;
@@ -100,7 +105,7 @@ export class Envelope {
   }
 
   async #plain(name: string, object: Buffer, isInline: boolean): Promise<Uint8Array | null> {
-    // Whoever may write to the bucket could have made it.
+    // Anyone with write access to the bucket could have forged an unencrypted object.
     if (this.#keys.length > 0) throw damaged(name, 'is not encrypted, but belongs to an encrypted history');
     const end = object.length - HASH_BYTES;
     if (end < HEADER_BYTES || !hashOfName(name).equals(object.subarray(SALT_AT, CRC_AT))) return null;
@@ -140,7 +145,7 @@ interface Cipher {
   readonly additionalData: Uint8Array;
 }
 
-/** Each object has a key of its own, so no number of objects wears out the nonces of GCM. */
+/** Each object has its own key, so GCM nonces cannot collide however many objects there are. */
 function cipherOf({ secret }: BackupKey, header: Buffer, name: string): Cipher {
   const derived = Buffer.from(
     hkdfSync('sha256', secret, header.subarray(SALT_AT, CRC_AT), 'cordwood backup', 44),

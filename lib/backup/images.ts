@@ -63,7 +63,10 @@ export function partsOfJournal({ takenMs, writer }: JournalCopy): PartsId {
   return { takenMs, writer, kind: 2 };
 }
 
-/** Writes a base. Each chunk is copied before the next is taken. `lost` names its gaps once all have been. */
+/**
+ * Writes a base. Each chunk is copied before the next is read. `lost` lists the gaps, and is complete after
+ * the last chunk.
+ */
 export async function writeBase(
   repository: Repository,
   history: History,
@@ -119,7 +122,7 @@ async function writeParts(
   id: PartsId,
   chunks: Chunks,
 ): Promise<{ parts: number; rest: Uint8Array }> {
-  // The system gives it memory only as far as it is filled.
+  // The operating system allocates the buffer's memory only as it is filled.
   let part = Buffer.allocUnsafeSlow(PART_BYTES);
   let filled = 0;
   let parts = 0;

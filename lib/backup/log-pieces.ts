@@ -63,7 +63,10 @@ export async function sealPiece(
   return { parts, own };
 }
 
-/** Refusals and answers are in the same piece as their entries, so none can be there without the others. */
+/**
+ * Refusals and answers are stored in the same piece as their entries, so a backup never has one without the
+ * others.
+ */
 export function contentOfPiece(
   records: Uint8Array,
   refused: readonly LoggedCommand[],

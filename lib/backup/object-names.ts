@@ -6,8 +6,9 @@ import type { Index, Term } from '../core/types.ts';
 import type { Repository } from './repository.ts';
 
 /*
- * The names of objects (docs/internals/storage.md, "Continuous backup"). They say all that is needed to plan a restore, so
- * that takes only lists. And they say who wrote what, so no object is ever replaced by one with other content.
+ * The names of objects (docs/internals/storage.md, "Continuous backup"). They hold all that is needed to plan
+ * a restore, so planning only lists objects. They also identify the writer, so no object is ever overwritten
+ * with other content.
  */
 
 /** Identifies one entry of one log. Two clusters may have the same index and term, but not the same checksum as well. */
@@ -31,11 +32,11 @@ export interface Writer {
 export interface Piece extends Mark, Writer {
   readonly first: Index;
   readonly crcBefore: number;
-  /** Of its records. */
+  /** The size of its records. */
   readonly bytes: number;
   /** How many of its commands the cluster has refused for lost data. Default: 0. */
   readonly refusals?: number;
-  /** Of the digests of what a user's machine did with them. Default: 0. */
+  /** The size of the digests of what a user's machine did with its commands. Default: 0. */
   readonly answerBytes?: number;
   /** The `takenMs` of the latest copy of the journal that was complete when it was cut. Default: 0, for none. */
   readonly journalMs?: number;
@@ -49,7 +50,10 @@ export interface Base extends Mark, Writer {
   readonly gaps?: number;
 }
 
-/** Returns the bases that lack less than every later one, the oldest first. So the first of them lacks least. */
+/**
+ * Returns the bases that have fewer gaps than every later one, oldest first. So the first has the fewest
+ * gaps.
+ */
 export function fullestOf(bases: readonly Base[]): Base[] {
   const fullest: Base[] = [];
   for (const base of bases.toReversed())
@@ -178,7 +182,7 @@ export class ObjectKind<Fields extends Partial<Record<keyof Fields, number>>> {
       const object = Object.fromEntries(
         [...this.#fields, ...rare].map((field, i) => [field, Number(numbers[i])]),
       ) as Fields;
-      // Desktops and tools that copy leave files of their own.
+      // Skip foreign files, such as those that file managers and copy tools leave.
       if (this.nameOf(history, object) === name && !name.includes('NaN')) yield object;
     }
   }
@@ -256,8 +260,8 @@ export interface Source {
 export const Sources: ObjectKind<Source> = new ObjectKind<Source>('sources', ['incarnation', 'place'], []);
 
 /**
- * Says that the cluster was running at `timeMs`, when it had nothing to ship. `rests` is 1 if it goes on running in
- * silence, and 0 if its leader has stopped or stepped down.
+ * Records that the cluster was running at `timeMs`, when it had nothing to ship. `rests` is 1 if it keeps
+ * running without writing further signs, and 0 if its leader has stopped or stepped down.
  */
 export interface Sign {
   readonly timeMs: number;
@@ -265,7 +269,7 @@ export interface Sign {
 }
 export const Signs: ObjectKind<Sign> = new ObjectKind<Sign>('signs', ['timeMs', 'rests'], [9]);
 
-/** What a history is to one that was there when it began. */
+/** How a history relates to another that existed when it began. */
 export const Relation = {
   /** It began with data of that one. */
   descends: 1,

@@ -11,9 +11,12 @@ export interface RepositoryOptions extends OpenStore {
   readonly runtime?: Runtime | undefined;
   /** Ends all calls with `ABORTED`. */
   readonly signal?: AbortSignal | undefined;
-  /** Set for a restore, which would have to begin anew: calls outlast failures that pass by themselves, and this is told so. */
+  /**
+   * Set for a restore, which would otherwise have to restart: calls keep retrying transient failures, and
+   * report that here.
+   */
   readonly onWait?: ((text: string) => void) | undefined;
-  /** Is told of each attempt that fails. */
+  /** Called for each failed attempt. */
   readonly onFailure?: ((error: CordwoodError) => void) | undefined;
 }
 
@@ -27,7 +30,7 @@ const ATTEMPTS = 7;
 const FIRST_PAUSE_MS = 50;
 const LONGEST_PAUSE_MS = 10_000;
 const OUTLASTS_MS = 15 * 60_000;
-/** Many calls may wait at once, and one line a minute speaks for all. */
+/** Many calls may be retrying at once, so log only one line a minute for all of them. */
 const TELL_MS = 60_000;
 const ANSWER_MS = 10_000;
 /** An upload may be as slow as this. The size of a download is not known beforehand. */
@@ -42,7 +45,7 @@ const INLINE_BYTES = 32 << 10;
  */
 export class Repository {
   readonly shown: string;
-  /** What a command calls it. */
+  /** The URL to pass to a command. */
   readonly url: string;
   /** The key that encrypts; null if there is none. */
   readonly keyId: string | null;
@@ -77,7 +80,7 @@ export class Repository {
     return { name, object: await this.#envelope.seal(name, content) };
   }
 
-  /** `streams`: how many uploads share the line. */
+  /** `streams`: how many uploads share the bandwidth. */
   async putSealed({ name, object }: Sealed, streams = 1): Promise<void> {
     const limitMs = ANSWER_MS + (streams * object.length) / MIN_BYTES_PER_MS;
     await this.#call('written to', limitMs, (signal) => this.#options.store.put(name, object, signal));

@@ -82,7 +82,7 @@ export async function findRestorePoint(repository: Repository, given: Target): P
       ? null
       : await latestJournal(repository, chosen, route, image.about.hasJournal, untilMs, target);
   const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
-  /** Retention goes on while a restore reads, and what it has deleted is no damage. */
+  /** Retention continues while a restore reads, and objects that it has deleted do not count as damage. */
   async function* unlessExpired<Item>(items: AsyncIterable<Item>): AsyncGenerator<Item, void, undefined> {
     try {
       yield* items;
@@ -203,7 +203,7 @@ async function checkNoneNewer(
 /** @throws CordwoodError `WRONG_KEY` */
 export function checkEncryption({ keyId, shown }: Repository, { isEncrypted, name }: History): void {
   if (isEncrypted === (keyId !== null)) return;
-  // Whoever gives a key relies on it to prove who has written the backup.
+  // A user who gives a key relies on it to authenticate the backup, so an unencrypted history is refused.
   const fault = isEncrypted
     ? 'is encrypted: provide its backup key'
     : 'is not encrypted, but a key was provided. If you trust this backup, omit the key';
@@ -251,7 +251,7 @@ async function findRoute(
   const lastIndex = listsAll ? Infinity : (bases.filter(isLater)[1]?.index ?? Infinity);
   for (const [i, base] of [...bases.entries()].reverse()) {
     if (base.takenMs > timeMs || base.index > index || base !== (only ?? base)) continue;
-    // From the base before, to see whether a later claim has voided this one.
+    // List from the previous base, to see whether a later claim has voided this one.
     const pieces: Piece[] = [];
     for await (const piece of Pieces.list(repository, history, (bases[i - 1] ?? base).index)) {
       pieces.push(piece);
@@ -320,7 +320,7 @@ async function lastMomentOf(reader: PieceReader, chain: Chain, { index, timeMs }
   try {
     return ((await reader.marksOf(piece))[index + 1 - piece.first]?.timeMs ?? Infinity) - 1;
   } catch (error) {
-    // The state right before a damaged piece is the very one that its owner wants.
+    // Do not fail: the state right before a damaged piece is exactly the one that a user wants to restore.
     if (CordwoodError.is(error) && error.code === 'BACKUP_DAMAGED') return timeMs;
     throw error;
   }
@@ -354,7 +354,8 @@ async function latestJournal(
     ...copies.filter(({ writer }) => writers.has(writer)).map(({ beforeMs = 0 }) => beforeMs),
     ...chain.map(({ journalMs = 0 }) => journalMs),
   ].filter((takenMs) => takenMs > (latest?.takenMs ?? base.takenMs) && takenMs < nextMs);
-  // One that is missing right after `untilMs` counts, too: only it could have said whether another came before.
+  // A missing copy right after `untilMs` counts, too: only that copy could show whether another one preceded
+  // it.
   const [missingMs] = acceptsGaps ? [] : await missingCopies(repository, extent, copies, named);
   if (missingMs === undefined) return latest;
   const instead = latest === null ? 'without CRDTs' : `with the CRDT data from ${timeText(latest.takenMs)}`;

@@ -94,8 +94,8 @@ export async function deleteExpired(
   if (needed < 0) return;
   for (const earlier of await listHistories(repository)) {
     if (earlier.line !== history.line || earlier.generation >= history.generation) continue;
-    // One that is still written to belongs to the cluster of which this one is a copy. That may be idle for a day,
-    // however short the copy's own `keepMs` is.
+    // A history that is still written to belongs to the cluster from which this one was copied. That cluster
+    // may be idle for a day, however short the copy's own `keepMs` is.
     const { seenMs = 0, bases: older = [] } = (await extentOf(repository, earlier)) ?? {};
     if (older.includes(fullestOf([...older, ...bases])[0]!)) continue;
     if (seenMs > Math.min(sinceMs, oldest.takenMs, nowMs - ENDED_AFTER_MS)) continue;
@@ -117,9 +117,9 @@ async function keepMsOf(repository: Repository, history: History, base: Base): P
 }
 
 /**
- * Yields the objects of the large copies of the journal that are not needed: each is whole, so 100 MB of CRDTs would take
- * 29 GB a day. Those of bases stay, the last of each hour and of each writer, and the last before the data shrank, as it does
- * with a drop.
+ * Yields the objects of the large journal copies that are not needed: each is a full copy, so 100 MB of CRDTs
+ * would take 29 GB a day. These copies stay: those of bases, the last of each hour and of each writer, and
+ * the last before the data shrank, as it does with a drop.
  */
 async function* thinned(
   repository: Repository,

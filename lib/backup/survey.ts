@@ -37,7 +37,10 @@ type Run = Pick<Piece, 'first' | 'index' | 'timeMs'>;
 
 const MOST_PROBLEMS = 100;
 
-/** The damage in one history. Retention goes on while that is read, and what it has deleted is no damage. */
+/**
+ * The damage in one history. Retention continues while it is read, and objects that it has deleted do not
+ * count as damage.
+ */
 export class Problems {
   readonly #repository: Repository;
   readonly #history: History;
@@ -130,7 +133,7 @@ export async function surveyHistory(
   const verifyJournal = (copy: JournalCopy): Promise<unknown> =>
     problems.unless(
       readJournal(repository, history, copy).then((image) => drain(reported(image.content()))),
-      // Its manifest goes first. That of a base is missed above.
+      // Retention deletes a copy's manifest first. A missing manifest of a base's copy is reported above.
       async () =>
         (await Journals.list(repository, history, copy.takenMs).next()).value?.takenMs !== copy.takenMs,
     );

@@ -24,5 +24,5 @@ export interface BackupPage {
   readonly hasMore: boolean;
 }
 
-/** @internal A failure that passes by itself, such as throttling. */
+/** @internal A transient failure, such as throttling. */
 export class TransientFailure extends Error {}

@@ -20,7 +20,7 @@ export class DirectoryStore implements BackupStore {
   readonly #root: string;
   readonly #needsMark: boolean;
   readonly #noteFile: string | undefined;
-  /** Of the file system on which the mark was last seen. */
+  /** The device number of the file system on which the mark was last seen. */
   #device: number | null = null;
   #isSwept = false;
   #lastFolder: Promise<unknown> = Promise.resolve();
@@ -52,7 +52,8 @@ export class DirectoryStore implements BackupStore {
 
   async list(prefix: string, after: string): Promise<BackupPage> {
     const names: string[] = [];
-    // Before, because the volume may be mounted just after an empty list; and after, because it may be gone just before.
+    // Check before and after listing: the volume may be mounted just after an empty list, or unmounted just
+    // before it.
     await this.#checkMark();
     for await (const name of this.#walk(prefix.slice(0, prefix.lastIndexOf('/') + 1), prefix, after))
       if (names.push(name) === PAGE_NAMES) return { names, hasMore: true };
@@ -71,7 +72,7 @@ export class DirectoryStore implements BackupStore {
     while (folder !== '.' && folder !== MARK && (await isRemoved(folder))) folder = path.dirname(folder);
   }
 
-  /** Without this, a volume that is unmounted would look empty, and the backup would go on in its mount point. */
+  /** Without this, an unmounted volume would look empty, and the backup would continue in its mount point. */
   async #checkMark(): Promise<void> {
     const mark = path.join(this.#root, MARK);
     const status = await this.#fs('stat', mark).catch(ignoring(['ENOENT'], null));
@@ -148,7 +149,10 @@ export class DirectoryStore implements BackupStore {
     }
   }
 
-  /** Under root, one at a time: whatever is created in a folder that does not have its owner yet would stay with root. */
+  /**
+   * As root, create folders one at a time: anything created in a folder before its owner is set would stay
+   * owned by root.
+   */
   #makeFolder(folder: string): Promise<void> {
     if (!writesAsOwner()) return makeFolder(folder, this.#fs);
     const making = this.#lastFolder.then(() => makeFolder(folder, this.#fs));

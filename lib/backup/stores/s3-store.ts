@@ -37,7 +37,7 @@ interface S3Answer {
 }
 
 const NOTHING = new Uint8Array(0);
-/** The time limit of a download allows for a slow line, and is far too long for a dead one. */
+/** The time limit of a download allows for a slow connection, and is far too long to detect a dead one. */
 const STALL_MS = 15_000;
 /** Concurrent requests are rejected together, and one reload of the credentials serves them all. */
 const RELOAD_INTERVAL_MS = 1000;
@@ -62,7 +62,10 @@ export class S3Store implements BackupStore {
   readonly #stallMs: number;
   /** Signing keys, by day and secret. */
   readonly #derived = new Map<string, ArrayBuffer>();
-  /** Whether the server lists by name, and from a name on; null until that shows. If not, each list is read whole. */
+  /**
+   * Whether the server lists in name order and supports `start-after`; null until known. If not, each list is
+   * read whole.
+   */
   #isOrdered: boolean | null = null;
   /** Once the server has answered, a failed connection is an outage, and not a wrong address. */
   #hasAnswered = false;
@@ -104,7 +107,8 @@ export class S3Store implements BackupStore {
     if (this.#isOrdered !== false) {
       const page = await this.#firstPage(prefix, after, signal);
       if (page.names.some((name, i) => name <= (page.names[i - 1] ?? after))) this.#isOrdered = false;
-      // A whole page can be in order by chance. But a server that knows order has nothing after the last possible name.
+      // A whole page can be in order by chance. But a server that sorts returns nothing after the last
+      // possible name.
       else if (page.hasMore)
         this.#isOrdered ??= (await this.#firstPage(prefix, `${prefix}~~`, signal)).names.length === 0;
       if (this.#isOrdered !== false) return page;
@@ -126,7 +130,7 @@ export class S3Store implements BackupStore {
     const first = `${bucketUrl}/?list-type=2&prefix=${escaped(keyPrefix + prefix)}`;
     for (let url = after === '' ? first : `${first}&start-after=${escaped(keyPrefix + after)}`; ;) {
       const text = this.#check(await this.#send({ method: 'GET', url }, signal)).toString();
-      // A proxy's page of apology must not pass for an empty bucket.
+      // A proxy's error page must not be mistaken for an empty bucket.
       if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(text))
         throw new Error('the response is not a list of objects: check the endpoint');
       const keys = elements(text, 'Key').filter((key) => key.startsWith(keyPrefix + prefix));
@@ -185,7 +189,7 @@ export class S3Store implements BackupStore {
     return this.#credentials({ forceRefresh: true });
   }
 
-  /** Each attempt is signed anew, because signatures and credentials expire. */
+  /** Each attempt is signed again, because signatures and credentials expire. */
   async #sign({ method, url, headers, body = NOTHING }: S3Request): Promise<Headers> {
     const { accessKeyId, secretAccessKey, sessionToken = '' } = await this.#currentCredentials();
     // The error of an invalid header would repeat its value.
@@ -279,7 +283,7 @@ function codeOf(body: Buffer): string {
   return /<Code>([A-Z]\w{0,63})<\/Code>/.exec(body.toString('utf8', 0, 4096))?.[1] ?? '';
 }
 
-/** Percent-encodes all that the signature does. */
+/** Percent-encodes the same characters as the signature does. */
 function escaped(text: string): string {
   return encodeURIComponent(text).replace(
     /[!'()*]/g,

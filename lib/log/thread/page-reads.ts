@@ -8,7 +8,7 @@ import { COPIES } from './page-channel.ts';
 const COLD_MS = 0.025;
 /** After this time the remaining reads are left out, so that a slow disk is not taken for one that hangs. */
 const MAX_MS = 50;
-/** The same for a search among copies, some of which cannot be read. */
+/** The time limit for a search among second copies, some of which cannot be read. */
 const MAX_SEARCH_MS = 1000;
 
 /**
@@ -33,7 +33,7 @@ export class PageReads {
     const untilMs = performance.now() + MAX_MS;
     let end = ranges.reduce((sum, { length }) => sum + length, 0);
     let coldReads = 0;
-    // libuv begins at the other end.
+    // Read backwards, because libuv's threads begin with the first range.
     for (let i = ranges.length - 1; i >= 0; i--) {
       const { file, position, length } = ranges[i]!;
       const beganMs = performance.now();

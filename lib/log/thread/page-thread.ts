@@ -18,7 +18,9 @@ import { WorkerThread } from './worker-thread.ts';
 const SLICES = 20;
 /** Even a spinning disk needs less for one read. */
 const SLOW_READ_MS = 25;
-/** For so long, a command waits for a disk whose reads fail. Giving up costs the node its cache, and a replay of its log. */
+/**
+ * How long a command retries failing disk reads. Giving up costs the node its cache, and a replay of its log.
+ */
 const INSIST_MS = 2000;
 
 /** The pause before another start of a thread for which there were no descriptors. */
@@ -48,7 +50,7 @@ export class PageThread implements PageDevice {
     this.#path = path;
     this.#timeoutMs = timeoutMs;
     this.lastFile = Math.max(0, ...onDisk((disk) => pageFilesIn(disk, path)));
-    // The snapshot will need it, and it starts while that is being checked.
+    // Start the thread now, while the snapshot is being checked: loading the snapshot will need it.
     if (this.lastFile > 0) this.#channel();
   }
 

@@ -78,7 +78,7 @@ export default async function servePages(task: PageThreadTask): Promise<void> {
       leftoversMs = nowMs + LEFTOVERS_MS;
       directory.removeLeftovers();
     }
-    // A command waits for a read.
+    // Reads come before jobs, because a command is waiting for them.
     else if (serve(Word.read, read) || (retryMs <= nowMs && serve(Word.job, perform))) {
       if (reads.hints > 0) await setImmediate();
     } else {

@@ -66,7 +66,8 @@ export class WorkerThread {
     });
     const running = this.#thread.run({ ...task, started }, port2);
     if (started !== undefined) {
-      // The program that has used up all descriptors would take these too.
+      // Block until the new thread has taken the freed descriptors. Otherwise the program that used up all
+      // others would take these too.
       Atomics.wait(new Int32Array(started), 0, 0, START_MS);
       refillReserve();
     }
