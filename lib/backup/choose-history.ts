@@ -95,8 +95,9 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
 }
 
 /**
- * Chooses the history that has `target`. `passedOver` are those of copies and of other clusters that have it, too. Their
- * writers came later, so the first is probably the one that is meant. `outlived` were ruled out only by their timestamps.
+ * Chooses the history that has `target`. `passedOver` are those of copies and of other clusters that have it,
+ * too. Their writers came later, so the first is probably the one that is meant. `outlived` were ruled out
+ * only by their timestamps.
  *
  * @throws CordwoodError `NOT_FOUND`; `CONFLICT` if several histories fit equally well
  */

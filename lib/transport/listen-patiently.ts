@@ -40,7 +40,7 @@ interface Obstacle {
 }
 
 /**
- * Opens a port of this node like `listen`, and tries again as long as the obstacle may go away by itself.
+ * Opens a port of this node like `listen`, and retries as long as the failure may be transient.
  *
  * @throws CordwoodError `ADDRESS_IN_USE`, `BAD_OPTION`, `ABORTED`
  */
@@ -95,7 +95,7 @@ async function obstacleOf(
   const { inUseMs = 0 } = wait;
   const holder = await portHolder(port);
   if (holder === 'listener') return { error, timeoutMs: inUseMs };
-  // The port has been given up since, or the system does not tell.
+  // The port has been released since, or the system does not report who holds it.
   if (holder === null) return { error, timeoutMs: Math.max(inUseMs, 2 * RETRY_MS) };
   const message =
     `nothing listens on ${formatAddress(host, port)}, but the system has given the port to an outgoing connection` +

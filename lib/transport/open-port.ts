@@ -1,4 +1,4 @@
-// A port that other hosts can reach is protected, or the operator has said that the network is trusted.
+// A port that other hosts can reach must be protected, unless the operator has declared the network trusted.
 import { isIP } from 'node:net';
 import { type Address, formatAddress, isLoopback } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

@@ -24,8 +24,8 @@ export interface Transport {
    */
   renew(peer: NodeId, lane: Lane): void;
   /**
-   * Returns the channel on which the log can send acks to `peer` by itself, in order with everything else on the data
-   * lane. Null: there is none now. The channel is valid until something is sent on that lane.
+   * Returns the channel on which the log can send acks directly to `peer`, in order with everything else on
+   * the data lane. Null: there is none now. The channel is valid until something is sent on that lane.
    */
   ackChannel?(peer: NodeId): AckChannel | null;
   /** Bytes queued for `peer` on `lane` that the kernel has not taken yet. */

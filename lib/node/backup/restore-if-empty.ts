@@ -48,9 +48,10 @@ const ADVICE: Readonly<Record<ObstacleKind, string>> = {
 };
 
 /**
- * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
- * continues the history, so it needs no new base, and clients of its predecessor continue. A store that does not answer
- * fails the start, after minutes if it only throttles: it must not be mistaken for an empty store.
+ * Fills the empty directory of a single node with the latest state in its backup. The node keeps the
+ * cluster's id and continues the history, so it needs no new base, and clients of its predecessor continue. A
+ * store that does not answer fails the start, after minutes if it only throttles: it must not be mistaken for
+ * an empty store.
  *
  * @throws CordwoodError what `findRestorePoint` throws; `SUPERSEDED`, `UNSUPPORTED`, `INCOMPATIBLE_VERSION`
  */

@@ -39,9 +39,9 @@ export class PeerTls {
   readonly #authorities: TrustedAuthorities;
   #context: SecureContext;
   /**
-   * The certificates of the other sides. A socket whose other side has closed no longer returns the certificate,
-   * although it may still deliver bytes. Without this map, a node that had answered a question and then closed the
-   * connection seemed to have no certificate.
+   * The certificates of the other sides. A socket whose other side has closed no longer returns the
+   * certificate, although it may still deliver bytes. Without this map, a node that answers a request and
+   * then closes the connection would seem to have no certificate.
    */
   readonly #shown = new WeakMap<TLSSocket, X509Certificate | undefined>();
   /** The connections whose CA was removed during their handshake. */
@@ -130,7 +130,10 @@ export class PeerTls {
     };
   }
 
-  /** A connection that ends with its CA is dialled again, and the new handshake reports the reason. */
+  /**
+   * A connection that is closed because its CA was removed is dialled again, and the new handshake reports
+   * the reason.
+   */
   #secured(socket: TLSSocket, chain: readonly X509Certificate[]): void {
     this.#shown.set(socket, chain[0]);
     if (!socket.authorized) return;

@@ -9,10 +9,11 @@ export interface HandshakeListener {
 }
 
 /**
- * Carries out the accepting side of TLS handshakes on connections that are already open, so that one port can serve
- * both plain and encrypted clients.
+ * Performs the accepting side of TLS handshakes on connections that are already open, so that one port can
+ * serve both plain and encrypted clients.
  *
- * The caller must limit the duration of a handshake, and check `authorizationError` for the other side's certificate.
+ * The caller must limit the duration of a handshake, and check `authorizationError` for the other side's
+ * certificate.
  */
 export class TlsAcceptor {
   /** The server never listens. Connections are passed to it once their first bytes show that they are encrypted. */
