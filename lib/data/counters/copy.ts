@@ -9,10 +9,10 @@ import {
 } from '../../operations/data-copy.ts';
 import { CounterOp, Counters } from './operations.ts';
 
-/** No counter lives this long, so one that is given this time had none. */
+/** A TTL that no real counter has. If `addExpiring` returns it as the remaining time, the counter had no TTL. */
 const FOREVER_MS = 2 ** 40;
 
-/** A counter's value is added to what the cluster has. One with a time to live ends when it would have. */
+/** The backup's value is added to the cluster's value. A counter with a TTL keeps its original expiry time. */
 export const copy: DataCopy = {
   noun: 'counter',
   item: 'value',
@@ -21,7 +21,7 @@ export const copy: DataCopy = {
     for (const name of namesIn(source, Counters.counters)) if (!name.startsWith(PROGRESS_PREFIX)) yield name;
   },
   *steps(source, name, { as }) {
-    // No query tells the time to live.
+    // No query returns the TTL, so it is read by adding 0.
     const { value: by, remainingMs } = runOn(source, Counters.addExpiring, {
       name,
       by: 0,
@@ -35,7 +35,7 @@ export const copy: DataCopy = {
     else yield { body: new Uint8Array(0), items: 0, adds: true };
   },
   exists: async (client, name) => ((await tryOn(client, Counters.get, { name }))?.['value'] ?? 0) !== 0,
-  // A balance that has been spent is 0, and not missing.
+  // A counter whose value is 0, such as a spent balance, still exists.
   async isThere(client, name) {
     const page = await tryOn(client, Counters.counters, { prefix: name, limit: 1 });
     return (page?.['counters'] as Result[] | undefined)?.[0]?.['name'] === name;

@@ -196,7 +196,7 @@ function namesOf(of: MergedKindName, fact: string): Declared {
   });
 }
 
-/** The leader decides this, so it is no request for CRDT data, and has no number. */
+/** The leader decides a drop, so it is an admin request and has no operation number. */
 function dropOf(of: MergedKindName): Declared {
   return write([named(of)], {
     summary: `remove a ${of} on all nodes`,

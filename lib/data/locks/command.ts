@@ -110,7 +110,7 @@ async function runProgram(
   const stopping = new AbortController();
   let child: ChildProcess | null = null;
   const onSignal = (signal: NodeJS.Signals): void => {
-    // If the signal has ended npm's shell, too, that is no second request.
+    // The signal may also have ended npm's shell, which must not count as a second request to stop.
     if (signal !== 'SIGUSR2') leaveNpm();
     // A terminal sends these to all processes in the foreground. On Windows, only the console sends any.
     const hasReachedChild =

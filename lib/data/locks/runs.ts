@@ -32,12 +32,12 @@ function ownerOf(key: string | undefined): string | undefined {
   return createHash('sha256').update(key).digest('hex');
 }
 
-/** A query that waits is answered this long before the time of its call is over. */
+/** A waiting query is answered this long before its call times out. */
 const MARGIN_MS = 200;
-/** How much later the answer may still come on a busy node, because even a late answer is better than an error. */
+/** Extra time for the answer of a busy node, because a late answer is better than an error. */
 const LATE_MS = 5_000;
 
-/** With a token, the answer waits until the newest holder has another one. */
+/** With a token, the query waits until the newest holder has a different token. */
 export function holders(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   // Only the first page waits.
   if (!('token' in fields) || fields['after'] !== undefined)

@@ -4,7 +4,7 @@ import type { Client } from '../../client/client.ts';
 import type { FanOut } from '../../server/conversions/fan-out.ts';
 import { type Change, MapChanges } from './map-changes.ts';
 
-/** How many batches a feed can find again. A watcher that is further behind reads its changes anew. */
+/** How many recent batches a feed can reuse. A watcher that is further behind queries its changes again. */
 const RECENT_BATCHES = 64;
 const REVISIONS_PER_TURN = 64;
 /**
@@ -144,7 +144,8 @@ export class ChangeFeed {
     if (known !== undefined) return known;
     const query: Query = { from, readers: new Set(), ending: new AbortController() };
     this.#queries.set(from, query);
-    // The query of a watcher that is far behind may fail, or end before the position of one that has joined it.
+    // A shared query that starts at an earlier position may fail, or end before a reader's position. That
+    // reader gets null, and makes its own query.
     this.#run(query).then(
       (batch) =>
         this.#end(query, ({ position, resolve }) =>

@@ -7,10 +7,13 @@ import { readableEntries } from './readable-entries.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
 import { deletionOf } from './undo.ts';
 
-/** For all pieces of a map together. */
+/** The timeout for all steps of clearing one map. */
 const CLEAR_MS = 3_600_000;
 
-/** Entries get new revisions, and end when they would have. A key that the map has is newer, and stays. */
+/**
+ * Restored entries get new revisions, and keep their expiry times. A key that the live map has is newer, and
+ * is kept.
+ */
 export const copy: DataCopy = {
   noun: 'map',
   item: 'key',

@@ -43,7 +43,8 @@ export class MapChanges {
     await this.#ask({ position: after }, { ...call, level: 'local' });
     await requireReached(after, (level) =>
       now(level).catch((error: unknown) => {
-        // Without a leader, nobody knows. The watch then waits, as at a node that is behind.
+        // Without a leader, the revision cannot be checked. The watch then waits, as it does at a node that
+        // is behind.
         if (level === 'linearizable' && isRetryable(error)) return after;
         throw error;
       }),

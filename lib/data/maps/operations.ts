@@ -114,7 +114,7 @@ const unexpired = optional(
 );
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
-/** Never empty: that may come from a variable that is not set, and would delete everything. */
+/** The prefix must not be empty: an empty one may come from an unset variable, and would delete everything. */
 const cleared = {
   ...prefix,
   min: 1,
@@ -127,7 +127,7 @@ const withValues = optional(
 );
 const revision = integer('revision');
 const endMs = optional(integer('endMs'));
-/** A deletion has only the first two. */
+/** A deletion has only `key` and `revision`. */
 const entry = [text('key'), revision, endMs, optional(value())];
 const conditions = data('conditions', {
   names: 'steps',

@@ -11,8 +11,8 @@ import { MapPart } from './state/map-part.ts';
 const STEP_BYTES = 256 << 10;
 
 /**
- * Yields the entries of a map in a backup whose keys begin with `prefix`, as `Maps.list` does. That query cannot get past
- * lost data. This tells `onGap` of it, in words for people, and goes on.
+ * Yields the entries of a map in a backup whose keys begin with `prefix`, as `Maps.list` does. That query
+ * stops at lost data, whereas this function describes the gap to `onGap` and continues.
  */
 export function* readableEntries(
   source: CopySource,
@@ -28,7 +28,7 @@ export function* readableEntries(
   const nameBytes = Buffer.byteLength(name) + 1;
   const quoted = (key: Uint8Array): string => JSON.stringify(Buffer.from(key).toString('utf8', nameBytes));
   const first = Buffer.from(`${name}\0${prefix}`);
-  // No UTF-8 has this byte.
+  // The byte 0xff never occurs in UTF-8.
   const before = Buffer.concat([first, Buffer.of(0xff)]);
   const isInside = (key: Uint8Array | null): key is Uint8Array => key !== null && before.compare(key) > 0;
   for (let key: Uint8Array | null = first; isInside(key);) {

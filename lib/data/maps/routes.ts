@@ -60,7 +60,7 @@ async function watchReply({ client, node, incoming, segments, query, call }: Req
   const last = incoming.headers['last-event-id'];
   const watched = { client, map: decoded(segments[2]!), prefix: query.get('prefix') ?? '' };
   const changes = new MapChanges(client, watched.map, watched.prefix);
-  // This also shows now whether the request is wrong or comes too late.
+  // Begin before the stream starts, so that an invalid or compacted revision gets an error response.
   await changes.begin(revisionOf(typeof last === 'string' && last !== '' ? last : query.get('after')), call);
   const ending = new AbortController();
   const stream = {
@@ -100,7 +100,7 @@ async function* events(
     if (!CordwoodError.is(error) || error.code === 'ABORTED') return;
     const { code, message, outcome } = forRemoteCaller(error);
     yield Buffer.from(`event: error\ndata: ${JSON.stringify({ error: { code, message, outcome } })}\n\n`);
-    // When a stream ends, a browser reconnects at once.
+    // Pause first, because a browser reconnects at once when a stream ends.
     if (code === 'COMPACTED') await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
   }
 }

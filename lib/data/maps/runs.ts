@@ -19,10 +19,11 @@ export async function transact(client: Client, fields: Fields, call: RunOptions)
   }
 }
 
-/** A function of its own, so that the steps are garbage while the command waits for its answer. */
+/** A separate function, so that the steps can be garbage-collected while the command waits for its answer. */
 function commandOf(fields: Fields): Uint8Array {
   const [conditions, changes] = Maps.transact.sends;
-  // The machine would refuse them too, but only after this node has made objects for all of them.
+  // The machine would refuse too many steps as well, but only after this node had allocated objects for all
+  // of them.
   if (lengthOf(fields['conditions'] ?? []) + lengthOf(fields['changes'] ?? []) > MAX_TRANSACTION_STEPS)
     throw new CordwoodError('BAD_COMMAND', TOO_MANY_STEPS);
   const transaction = {

@@ -34,7 +34,7 @@ export function deletionOf([, name, given, after]: Elements): Deletion | null {
   };
 }
 
-/** Puts an entry of a list into the stash, with the same end. */
+/** Puts an entry of a list into the stash, with the same expiry time. */
 export function stashEntry(stash: CopySource, name: string, { key, value, endMs }: Result): void {
   const ttlMs = typeof endMs === 'number' ? Math.max(1, endMs - stash.timeMs) : undefined;
   runOn(stash, Maps.put, { name, key, value, ttlMs });
@@ -73,7 +73,8 @@ function captureClear(stash: CopySource, name: string, prefix: string): Capture 
       return (next) => next[1] === name && (next[2] ?? '') === prefix && next[3] === last;
     },
     later: {
-      // A key that has since been deleted on purpose must stay away, and the running map cannot show that.
+      // A key that was deliberately deleted later must not be restored, and only the later commands reveal
+      // that.
       ops: WRITING_OPS,
       *supersede(command) {
         if (isClear(command)) {
@@ -94,7 +95,10 @@ function isClear([op]: Elements): boolean {
   return op === MapOp.clear || op === MapOp.clearAtOnce;
 }
 
-/** Yields the keys that a later clear means. One that is no narrower than the mistake only repeats it. */
+/**
+ * Yields the keys that a later clear deliberately deletes. A clear that is no narrower than the mistaken one
+ * only repeats the mistake.
+ */
 function* clearedWithin(source: CopySource, [, name, prefix]: Elements, mistaken: string): Generator {
   if (typeof prefix !== 'string' || prefix.length <= mistaken.length) return;
   for (const { key } of itemsIn(source, Maps.list, { name, prefix, withValues: false })) yield key;
@@ -108,7 +112,8 @@ export function laterDeletions(
   source: CopySource,
   maps: ReadonlySet<unknown>,
 ): (command: Elements, hasConditions: boolean) => Generator<string> {
-  // In `source`, because that is paged.
+  // The keys that were put later are recorded in temporary maps of `source`, which is paged and so need not
+  // fit in memory.
   const written = new Map(Array.from(maps, (name) => [name, randomUUID()]));
   const has = (name: unknown, key: unknown): boolean =>
     source.run(encoded(Maps.get, { name, key }), 'read').status === Status.ok;

@@ -5,7 +5,7 @@ import type { QueueHealth } from '../../../protocol/client/work-list.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
 import { eachPage, type RunOptions } from '../../operations/run-operation.ts';
 
-/** From nodes that make no survey, and to users who may see only some names. */
+/** The error codes of nodes that have no survey, and for users who may see only some names. */
 const NO_SURVEY = new Set(['UNSUPPORTED', 'BAD_OPTION', 'UNAUTHORIZED']);
 
 /** `cordwood queue list` adds workers and troubles to the details, and then the queues that other data types keep. */

@@ -35,8 +35,8 @@ export const QueueOp = {
 export type QueueOp = (typeof QueueOp)[keyof typeof QueueOp];
 
 /**
- * The first byte of a `take` whose answer may go on after `keepResultMs`: the header of an array with a 16-bit length.
- * Programs unpack the answer by its length, so it must not grow unasked.
+ * The first byte of a `take` whose answer may have fields after `keepResultMs`: the header of an array with a
+ * 16-bit length. Programs unpack the answer by its length, so it may grow only on request.
  */
 export const DETAILED_TAKE = 0xdc;
 

@@ -12,7 +12,7 @@ const VARIES = /[0-9@/"<]|(?<![A-Za-z])'/;
 /** What can be an address, a number or a path inside a word. */
 const TOKEN = /[A-Za-z0-9_.+%@/-]+/g;
 const TOKEN_VARIES = /[0-9@/]/;
-/** 429 and 500 are different troubles, unlike the users 429 and 500. */
+/** The statuses 429 and 500 are different failures, whereas the user IDs 429 and 500 are not. */
 const STATUS = /^[1-5][0-9][0-9][:,.)]?$/;
 const BEFORE_STATUS = /^\(?(?:[Ss]tatus|[Cc]ode|HTTP|SMTP|[Ee]rror):?$/;
 
@@ -33,7 +33,8 @@ export function patternOf(reason: string): string {
     STATUS.test(word) && (i === 0 || BEFORE_STATUS.test(words[i - 1]!));
   const kept = words.map((word, i) => (VARIES.test(word) && !isStatus(word, i) ? ANY : word));
   if (!saysNothing(kept)) return kept.join(' ');
-  // JSON, or a language without spaces. `{"code":"declined"}` and `{"code":"busy"}` must not be discarded as one row.
+  // Every word varies, as in JSON or a language without spaces. Mask only tokens, so that
+  // `{"code":"declined"}` and `{"code":"busy"}` do not share a row and get discarded together.
   return words.join(' ').replace(TOKEN, (token) => (TOKEN_VARIES.test(token) ? ANY : token));
 }
 

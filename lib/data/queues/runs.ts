@@ -25,7 +25,7 @@ export async function job(
       { ...fields, waitMs: leftMs },
       whileWaiting(leftMs, call.signal),
     ).catch(askAgain);
-    // That is final, even if the node is behind.
+    // `done` is final, even if the answering node is behind.
     if (news?.['state'] === 'done') return news;
   }
 }

@@ -15,7 +15,7 @@ import { failureLine, type RespReply } from '../../server/resp/reply.ts';
 const MAX_VALUE_BYTES = 16 << 10;
 /** The values of a command are shorter in msgpack than in RESP. This allows for the rest of its frame. */
 const FRAME_OVERHEAD_BYTES = 2048;
-/** Longer bounds are not kept for the next run. */
+/** A `#bounds` array that is longer than this is not reused for the next run. */
 const KEPT_BOUNDS = 8192;
 const LOWER_CASE = 0x20;
 const MAX_HEADER_BYTES = 5;

@@ -127,6 +127,6 @@ function mergeInto(counter: Counter): Merge {
 }
 
 function hitsOf({ value, remainingMs }: ExpiringCount): Hits {
-  // The limiter takes only positive counts, and a refund too many may not have been taken back yet.
+  // The limiter accepts only positive counts, and an excess refund may not have been reverted yet.
   return { totalHits: Math.max(value, 1), resetTime: new Date(Date.now() + remainingMs) };
 }

@@ -33,9 +33,9 @@ export interface GroupOptions {
 }
 
 /**
- * Servers that send each other messages over the topic `name`. The map `name` lists them. They send no heartbeats: whoever
- * needs their number calls the roll, and removes those that stay silent. Each watches its own entry, so that one that was
- * only slow lists itself again.
+ * Servers that send each other messages over the topic `name`. The map `name` lists them. They send no
+ * heartbeats: a server that needs their number sends a roll call, and removes those that do not answer. Each
+ * server watches its own entry, and lists itself again if it was removed for being slow.
  */
 export class ServerGroup {
   readonly #topic: Topic<Note>;
@@ -76,7 +76,7 @@ export class ServerGroup {
           new Error('this server has fallen behind or lost a connection, and may have missed events'),
         );
     };
-    // The request of a lost response times out.
+    // Losing a secret response needs no report, because its request times out.
     const mayBeLost = (note: unknown): boolean => (note as { isSecret?: true } | null)?.isSecret === true;
     const subscription = await retry(systemRuntime, signal, () =>
       this.#topic.subscribe((note) => this.#receive(note), { signal, onMissed, mayBeLost }),

@@ -22,7 +22,7 @@ const CLOSE_WAIT_MS = 1000;
 /** How long `set` waits for its commit, and a call for a read. Then the local state answers, as without a majority. */
 const SET_WAIT_MS = 1000;
 const READ_WAIT_MS = 250;
-/** A window with less time left may have ended in the cluster by the time that its batch arrives. */
+/** A window with less time left may have ended in the cluster by the time its batch arrives. */
 const ENDING_MS = 250;
 const WARNING_INTERVAL_MS = 60_000;
 
@@ -365,7 +365,7 @@ export class LocalCounts {
       this.#block(window, count.value, rule);
   }
 
-  /** The window may have ended or been evicted while its merge was in flight, and then its successor gets the block. */
+  /** If the window ended or was evicted while its merge was in flight, the key's next window gets the block. */
   #block({ key, merge }: Window, value: number, { ttlMs, store }: BlockRule): void {
     const endMs = this.#runtime.now() + ttlMs;
     const window = this.#windows.get(key) ?? this.#open(key, endMs, merge);

@@ -1,4 +1,7 @@
-/** Further spans are joined with the last one, which can only start a block that an exact count would not. */
+/**
+ * Further spans are merged into the last span. That may start a block that an exact count would not, but
+ * never misses one.
+ */
 const MAX_SPANS = 32;
 
 /** The hits of one key that have not been sent yet, and which of them can start a block. */

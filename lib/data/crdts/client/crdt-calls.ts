@@ -14,7 +14,7 @@ import type { RequestWriter } from '../../../client/dispatch/request-writer.ts';
 import type { CallOptions, CommandOptions } from '../../../client/options.ts';
 import type { Calls } from '../../../client/part-calls.ts';
 
-/** The first byte of an array of two. */
+/** The first byte of a msgpack array with two elements. */
 const PAIR = 0x92;
 
 /** The parts of a client that send calls for CRDT data. */
@@ -30,7 +30,10 @@ export class CrdtCalls implements Calls {
   unheard: readonly number[] = [];
   readonly read: Calls['read'];
   readonly write: Calls['write'];
-  /** The way for additions, which would count twice: even with a key, the next node may not have heard of it yet. */
+  /**
+   * Sends additions without retries. A retry could count twice, even with an idempotency key, because the
+   * next node may not know the key yet.
+   */
   readonly additions: Calls;
   readonly #deps: CrdtCallsDeps;
 
@@ -74,7 +77,7 @@ export class CrdtCalls implements Calls {
       try {
         writeBody(out);
       } catch (error) {
-        // A node refuses such a text with this code.
+        // A node would refuse the invalid text with the same code.
         throw error instanceof NotText ? new CordwoodError('BAD_COMMAND', error.message) : error;
       }
     };

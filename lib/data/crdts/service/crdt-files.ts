@@ -153,7 +153,10 @@ export class JournalCompaction {
   failure: Error | null = null;
   readonly #stored: StoredCrdts;
   readonly #deps: Pick<CommonDeps, 'runtime' | 'logger'>;
-  /** `journal.writtenBytes` when the last snapshot was begun. At first it is negative, by the bytes of earlier runs. */
+  /**
+   * `journal.writtenBytes` when the last snapshot began. Its initial value is minus the size of the journal
+   * at startup.
+   */
   #coveredBytes = 0;
   #running: Promise<void> | null = null;
   #lacksFiles = false;
@@ -233,7 +236,7 @@ export class JournalCompaction {
   }
 
   async close(): Promise<void> {
-    // The snapshot that is running may have begun before the files went.
+    // Compact twice, because the running snapshot may have begun before the files disappeared.
     if (this.#lacksFiles) await this.compact().then(() => this.compact());
     this.#isClosed = true;
     await this.#running;

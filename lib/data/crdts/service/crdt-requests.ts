@@ -20,7 +20,7 @@ import { emptyCrdts, type CrdtState, type StoredCrdts } from './crdt-files.ts';
 import type { AntiEntropy } from './anti-entropy.ts';
 import { writeAnswer } from './remembered-keys.ts';
 
-/** A msgpack array of two. */
+/** The first byte of a msgpack array with two elements. */
 const PAIR = 0x92;
 
 /** Why no change can be made now. Nothing was changed. */
@@ -77,8 +77,8 @@ type OpenData = StoredCrdts & {
 };
 
 /**
- * Carries out clients' requests for CRDT data, without asking other nodes. An answer is sent when everything that it
- * shows is on this node's disk, so nothing that a client has seen can vanish.
+ * Executes clients' requests for CRDT data, without asking other nodes. An answer is sent when everything
+ * that it shows is on this node's disk, so nothing that a client has seen can vanish.
  */
 export class CrdtRequests {
   readonly replies: Replies;
@@ -135,7 +135,8 @@ export class CrdtRequests {
     const open = this.#open;
     // A read must not create files on every node.
     const waits = open === null && (!isRead || this.#waiting.length > 0 || this.#obstacle !== null);
-    // A change that cannot be made may still be the repeat of one that was, so `#write` decides about that.
+    // A change that would be refused may be a retry of an applied change, so `#write` checks it after its
+    // idempotency key.
     const outsider = isRead || open === null ? this.#whyNotMember() : null;
     const refusal = outsider ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
     if (refusal !== null) {
@@ -187,9 +188,10 @@ export class CrdtRequests {
   }
 
   /**
-   * Whether the cluster has accepted this node's directory. With an empty one, the options name the node as a member
-   * whether or not it has lost an earlier one. One peer's welcome proves nothing, because that peer may be empty, too:
-   * it takes entries or CRDTs from another node, or the welcome of enough voters to elect a leader.
+   * Whether the cluster has accepted this node's directory. A node with an empty directory is a member
+   * according to its options, even if it has lost its earlier directory. One peer's welcome proves nothing,
+   * because that peer may be empty too. Acceptance needs log entries or CRDTs from another node, or
+   * connections to an election quorum.
    */
   checkAccepted(): boolean {
     const { connected, core, id: own } = this.#deps;
@@ -240,7 +242,8 @@ export class CrdtRequests {
     const outcome = isKeyed
       ? this.#applyOnce(open, bytes, body + 2, command, end)
       : (this.#refusalOf(bytes, body, end) ?? this.#apply(open, bytes, body, end));
-    // On a full disk, the changes of other nodes wait for room. A refusal or a first answer must not wait behind them.
+    // On a full disk, the changes of other nodes wait for space. A refusal or a remembered answer must not
+    // wait behind them.
     const mustWait = typeof outcome === 'number' && (!this.#deps.space.low || open.journal.isOwnBehind);
     const answers = mustWait ? open.journal.batch.answers : this.#answersSoon();
     if (typeof outcome === 'number') this.#respond(answers.out, outcome, requestId);
@@ -329,7 +332,7 @@ export class CrdtRequests {
     const { members } = core.config;
     const isUnheard = (id: NodeId): boolean => id !== own && !connected.has(id);
     const old = this.#unheard.ids;
-    // Compare each of them: counting is not enough, because nodes that are no members may be connected, too.
+    // Compare the IDs. A count is not enough, because nodes that are not members may be connected too.
     let count = 0;
     if (!members.every(({ id }) => !isUnheard(id) || old[count++] === id) || count < old.length) {
       const ids = members.map(({ id }) => id).filter(isUnheard);

@@ -79,7 +79,7 @@ export class Inheritance {
       );
     }
     await journal.synced();
-    // A disk that has failed ends the wait, too.
+    // `synced` also resolves if the disk has failed, and then the source must be kept.
     if (!journal.isAbandoned && !this.#isPartial) this.#source.finish();
   }
 }

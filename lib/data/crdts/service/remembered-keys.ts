@@ -7,7 +7,10 @@ import type { Run, Runs } from '../state/repeats.ts';
 const MAX_AGE_MS = 24 * 3_600_000;
 const MAX_KEYS = 50_000;
 const MAX_BYTES: number = 12 << 20;
-/** Fewer answers than this are not worth sorting all for: they push out as few of the oldest. */
+/**
+ * A batch with fewer answers is not worth sorting the whole map for, because it can evict only a few newer
+ * answers.
+ */
 const SORT_FROM = 2_000;
 /** The overhead of an answer besides its key and body, in the bytes that count towards the limit. */
 const OVERHEAD_BYTES = 128;
@@ -23,10 +26,10 @@ export interface Remembered {
   readonly runs: Runs;
 }
 
-/** The answers of another node that have told this one something, in the format of the journal. */
+/** The answers from another node that were new to this node, in the format of the journal. */
 export interface HeardKeys {
   readonly news: Uint8Array;
-  /** Those of requests that have run more than once. They are not in `news`. */
+  /** The answers to requests that have run more than once. They are not in `news`. */
   readonly repeated: Uint8Array;
 }
 
@@ -42,7 +45,7 @@ export interface HeardKeys {
 export class RememberedKeys {
   /** Oldest first. */
   readonly #answers = new Map<string, Remembered>();
-  /** Those with more than one run. */
+  /** The runs of the requests that have more than one. */
   readonly #repeated = new Map<string, Runs>();
   #bytes = 0;
 

@@ -11,8 +11,8 @@ import { ownerOf } from '../../../log/directory-layout.ts';
 const PIECE_BYTES: number = 4 << 20;
 
 /**
- * Merges all readable CRDT data of stopped nodes, and carries out the decisions of `config`, the last configuration
- * of their cluster. Returns null if there is neither.
+ * Merges all readable CRDT data of stopped nodes, and applies the decisions of `config`, the last
+ * configuration of their cluster. Returns null if there is neither.
  */
 export async function salvageCrdts(
   disk: Disk,
@@ -78,7 +78,8 @@ type OnRecords = (records: Uint8Array) => void;
 
 /** Adds everything that `from` has to `to`, and passes the records to `onRecords`. `from` may change, too. */
 export function absorb(to: CrdtData, from: CrdtData, onRecords?: OnRecords): void {
-  // Data answers no question that names a later decision, so a node that has missed a drop would contribute nothing.
+  // `answer` ignores a sync request that names a later decision, so a node that has missed a drop would
+  // contribute nothing.
   if (from.lastDecision < to.lastDecision) fetchMissing(from, to);
   fetchMissing(to, from, onRecords);
 }

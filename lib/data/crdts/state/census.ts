@@ -5,8 +5,9 @@ import { Question } from './question.ts';
 import type { KnownReplica } from './replicas.ts';
 
 /**
- * Determines on the leader which decisions are due: which replicas have ended, and which dropped names can be forgotten
- * because no missing change could bring them back. This requires a question from every member.
+ * Determines on the leader which decisions are due: which replicas have ended, and which dropped names can be
+ * forgotten because no missing change could recreate them. This requires a sync request (`Question`) from
+ * every member.
  */
 export class Census {
   readonly #state: MergeState;
@@ -21,29 +22,30 @@ export class Census {
     this.#state = data.state;
   }
 
-  /** Stores the latest question of a member or of this node itself. */
+  /** Stores the latest sync request of a member or of this node itself. */
   heard(member: number, question: Uint8Array): void {
     this.#questions.set(member, new Question(question, this.#state.replicas));
   }
 
-  /** Forgets a member's question, for example because its connection ended. */
+  /** Forgets a member's sync request, for example because its connection ended. */
   forget(member: number): void {
     this.#questions.delete(member);
   }
 
-  /** Returns the last decision that all members have carried out; 0 if the question of a member is missing. */
+  /** Returns the last decision that all members have applied; 0 if a member's sync request is missing. */
   known(members: readonly number[]): number {
     const decisions = members.map((member) => this.#questions.get(member)?.vector.decision ?? 0);
     return decisions.length === 0 ? 0 : Math.min(...decisions);
   }
 
-  /** Returns the decisions that can be proposed now. Empty if the question of a member is missing. */
+  /** Returns the decisions that can be proposed now. Empty if a member's sync request is missing. */
   due(members: readonly number[]): Uint8Array[] {
     const questions = members.map((member) => this.#questions.get(member));
     const heard = questions.filter((question) => question !== undefined);
     if (heard.length < questions.length || heard.length === 0) return [];
     const settled = this.#settled(heard);
-    // A run whose journal may come back stays open, but not once a drop is forgotten: its whole sum would revive the counter.
+    // A replica whose journal may be put back is not retired, unless a drop is being forgotten: its late sum
+    // would then revive the dropped counter.
     const staysOpen = ({ id }: KnownReplica): boolean =>
       settled === 0 && heard.some((question) => question.mayRegain(id));
     const due = this.#state.replicas.list

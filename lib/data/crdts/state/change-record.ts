@@ -39,8 +39,8 @@ export function malformed(what: string): CordwoodError {
  *   add:         | by i64 |
  *   put, remove: | stamp u64 | keyBytes u16 | replaced u16 | key … | { replica 16 | number u64 } … | value … |
  *
- * `decision` is the last decision to drop a name that the writing node had carried out. `replaced` lists the versions
- * that the writer had seen: only these are removed.
+ * `decision` is the last decision to drop a name that the writing node had applied. `replaced` lists the
+ * versions that the writer had seen: only these are removed.
  */
 export const ChangeOp = { add: 1, put: 2, remove: 3 } as const;
 export type ChangeOp = (typeof ChangeOp)[keyof typeof ChangeOp];

@@ -15,8 +15,8 @@ const MAX_STEP = 10_000;
  * Adopts the state of a node that has more changes than it can send one by one. The state arrives in slices. For each
  * slice, this node adds what the other node has, and removes what the other node has seen but no longer has.
  *
- * Other changes arrive during the comparison. A change that the other node already had when the comparison began, for a
- * key that has been compared, must not bring back a value that the other node knows to be removed.
+ * Other changes arrive during the comparison. A change that the other node already had when the comparison
+ * began, for a key that has been compared, must not reinsert a value that the other node knows to be removed.
  */
 export class Comparison {
   readonly #state: MergeState;

@@ -17,13 +17,13 @@ const DEFAULT_RECENT_BYTES = 16 * 1024 ** 2;
 const CHANGE_BYTES = 64;
 /** How many items one call of `step` processes. */
 const STEP = 1000;
-/** A comparison is abandoned after this many questions without another slice. */
+/** A comparison is abandoned after this many sync requests without another slice. */
 const MAX_IDLE_QUESTIONS = 16;
 
 export interface CrdtOptions {
   /** The replica that this process writes as: `replicaId`, generated again at every start. */
   readonly replica: Uint8Array;
-  /** Whether this node has ever gone on without a part of its journal. See `Question.mayRegain`. */
+  /** Whether this node has ever continued without a part of its journal. See `Question.mayRegain`. */
   readonly hasGap?: boolean | undefined;
   /** From this size on, clients can only remove. Default: 256 MiB. */
   readonly maxBytes?: number | undefined;
@@ -35,7 +35,7 @@ export interface CrdtOptions {
 export interface Received {
   /** Whether there was anything new, which must be written to the journal. */
   readonly changed: boolean;
-  /** A question for the node that sent the records, because something is missing. */
+  /** A sync request for the node that sent the records, because something is missing. */
   readonly next: Uint8Array | null;
 }
 
@@ -91,7 +91,7 @@ export class CrdtData {
     return this.state.store.names.count;
   }
 
-  /** Number of the last decision that was carried out. */
+  /** Number of the last decision that was applied. */
   get lastDecision(): number {
     return this.state.decisions.latest;
   }
@@ -102,8 +102,8 @@ export class CrdtData {
   }
 
   /**
-   * Carries out a client's command, and appends the change to `changes`, unless there is none. Follows the conventions of
-   * `StateMachine.apply`: the answer goes to `answer`, and the status is returned.
+   * Applies a client's command, and appends the change to `changes`, unless there is none. Follows the
+   * conventions of `StateMachine.apply`: the answer goes to `answer`, and the status is returned.
    *
    * If `changes` ends with an addition to the same counter, that record is changed instead. So do not pass `changes` on
    * while you still append to it.
@@ -138,7 +138,7 @@ export class CrdtData {
   }
 
   /**
-   * Makes up for runs of this node that were repeats, and appends the changes to `changes`.
+   * Undoes this node's duplicate runs, and appends the changes to `changes`.
    *
    * @param repeated all requests that are known to have run more than once
    */
@@ -183,7 +183,7 @@ export class CrdtData {
     return { changed, next: asks ? this.#ask(true) : null };
   }
 
-  /** Returns a question: a description of what this node has. Other nodes answer it with what is missing. */
+  /** Returns a sync request: a description of what this node has. Other nodes answer it with what is missing. */
   question(): Uint8Array {
     if (++this.#idleQuestions > MAX_IDLE_QUESTIONS) this.#comparison.stop();
     return this.#ask(false);
@@ -235,8 +235,9 @@ export class CrdtData {
   }
 
   /**
-   * Whether the asking node lacks changes that it will never accept, because their replica was retired without them. That
-   * happens if a journal comes back that an operator has given up, or that its node has not missed.
+   * Whether the asking node lacks changes that it will never accept, because their replica was retired
+   * without them. That happens if a journal is put back after an operator gave it up, or if its node never
+   * noticed the loss.
    */
   isIgnoredBy(question: Uint8Array): boolean {
     const { replicas } = this.state;
@@ -247,9 +248,9 @@ export class CrdtData {
   }
 
   /**
-   * Carries out a decision of consensus (`encodeRetire`, `encodeDrop`, `encodeSettle`). Decisions are numbered 1, 2, 3
-   * …, and known ones are skipped. Returns the record for the journal, or null if earlier decisions are missing, which
-   * the answers of other nodes will contain.
+   * Applies a decision of consensus (`encodeRetire`, `encodeDrop`, `encodeSettle`). Decisions are numbered 1,
+   * 2, 3 …, and known ones are skipped. Returns the record for the journal, or null if earlier decisions are
+   * missing, which the answers of other nodes will contain.
    *
    * @param after the decision that this one follows. Those in between are given up
    */

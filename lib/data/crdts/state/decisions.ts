@@ -53,7 +53,7 @@ interface Item {
 
 /** The decisions about CRDT data that were made by consensus, numbered 1, 2, 3 … */
 export class Decisions {
-  /** Number of the last decision that was carried out. */
+  /** Number of the last decision that was applied. */
   latest = 0;
   /** Number of the last one that dropped a name. */
   latestDrop = 0;
@@ -79,7 +79,7 @@ export class Decisions {
     return getU64(drops.entry.page, drops.entry.headAt) > decision;
   }
 
-  /** Carries out the decisions in a record. Returns false if earlier decisions are missing. */
+  /** Applies the decisions in a record. Returns false if earlier decisions are missing. */
   apply(bytes: Uint8Array, start: number, end: number): boolean {
     const view = viewOf(bytes);
     const upTo = getU64(view, start + 16);
@@ -133,7 +133,7 @@ export class Decisions {
       this.#replicas.retire(this.#replicas.at(content, 1), number, getU64(view, 1 + REPLICA_BYTES));
     } else if (what === What.settle) {
       this.latestDrop = Math.max(this.latestDrop, getU64(view, 1));
-      // A node that has not carried out all of those decisions does not know which names to drop.
+      // A node that has not applied all of those decisions does not know which names to drop.
       if (getU64(view, 1) <= this.latest) this.settle(getU64(view, 1));
     } else if (what >= MergedKind.counter && what <= MergedKind.map) {
       this.latestDrop = number;

@@ -22,8 +22,8 @@ const NO_VALUE = new Uint8Array(0);
 export type Applied = Pick<Run, 'change' | 'displacedMs'> & { readonly status: number };
 
 /**
- * Carries out the commands that `Merged` declares. Each command becomes a change record, which is then applied like one from
- * another node.
+ * Applies the commands that `Merged` declares. Each command becomes a change record, which is then applied
+ * like one from another node.
  */
 export class LocalChanges {
   readonly #state: MergeState;
@@ -105,14 +105,14 @@ export class LocalChanges {
     if (changes.position === at) return { status, change: NO_VALUE, displacedMs: 0 };
     const { bytes, end, kind, number } = this.#reader;
     if (kind === MergedKind.counter) return { status, change: copyOf(bytes, at, end), displacedMs: 0 };
-    // Its bytes are still valid, because the change has read no other key.
+    // The bytes of `#found` are still valid, because the change has read no other key.
     const found = this.#found;
     if (found !== undefined)
       this.#displaced.keep(this.#position(kind), { replica: this.#replica(), number }, found);
     return { status, change: copyOf(bytes, at, this.#reader.valueAt), displacedMs: found?.stamp ?? 0 };
   }
 
-  /** Makes up for a run of this node that has repeated `first`. */
+  /** Undoes a run of this node that was a duplicate of `first`. */
   undo(repeat: Run, first: Run, repeats: Repeats, changes: ByteWriter): void {
     const correction = repeats.correct(repeat, first, this.#displaced);
     if (correction === null) return;
@@ -147,7 +147,8 @@ export class LocalChanges {
       this.#conceded = copyOf(key.buffer, 0, key.position);
       store.select(MergedKind.map, this.#name, 0, this.#nameEnd);
       const [valid, ...lost] = store.versions(this.#key, 0, this.#keyEnd);
-      // That value is about to be undone, and one of the others takes its place.
+      // A value that a duplicate wrote is about to be undone, and a losing value will take its place, so keep
+      // those.
       if (valid === undefined || repeats.wrote(valid)) continue;
       const own = lost.filter(({ replica }) => replica === this.#replica() || replicas.isClosed(replica));
       if (own.length > 0) this.#remove(MergedKind.map, own, changes);

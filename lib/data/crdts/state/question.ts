@@ -7,11 +7,11 @@ import type { ComparisonProgress } from './slice.ts';
 import { isEmptyVector, VersionVector, writeVector } from './version-vector.ts';
 
 /*
- * A description of the data that a node has, from which another node can tell what it lacks:
+ * A sync request: a description of the data that a node has, from which another node can tell what it lacks:
  * | format u8 | flags u8 | 0 u16 | hash u32 | hash u32 | settled u64 | replica 16 | vector | position | start |
  *
- * `replica` is the replica that the node writes as. If a comparison is in progress, it continues at `position`, and
- * `start` identifies it (`slice.ts`). Otherwise the question ends with an empty position.
+ * `replica` is the replica that the node writes as. If a comparison is in progress, it continues at
+ * `position`, and `start` identifies it (`slice.ts`). Otherwise the request ends with an empty position.
  */
 const FORMAT = 1;
 const HASH_AT = 4;
@@ -28,7 +28,10 @@ const Flag = {
   gap: 4,
 } as const;
 
-/** @param continues whether the question asks for the next slice of `comparison`, which is null if none is in progress */
+/**
+ * @param continues whether the sync request asks for the next slice of `comparison`, which is null if none is
+ * in progress
+ */
 export function writeQuestion(
   { replica, replicas, decisions, store }: MergeState,
   comparison: ComparisonProgress | null,
@@ -57,7 +60,7 @@ export function hasSeenNothing(question: Uint8Array): boolean {
   return isEmptyVector(question, VECTOR_AT);
 }
 
-/** A decoded question. */
+/** A decoded sync request. */
 export class Question {
   /** The replica that the node writes as. */
   readonly replica: Uint8Array;
@@ -70,7 +73,10 @@ export class Question {
   readonly isComparing: boolean;
   readonly #hasGap: boolean;
 
-  /** `asked` is the replica that receives the question. It only continues comparisons that it began itself. */
+  /**
+   * `asked` is the replica that receives the sync request. It only continues comparisons that it began
+   * itself.
+   */
   constructor(bytes: Uint8Array, replicas: Replicas, asked: Uint8Array | null = null) {
     if (bytes[0] !== FORMAT || bytes.length < VECTOR_AT)
       throw malformed(`unknown sync request format ${bytes[0] ?? 0}`);

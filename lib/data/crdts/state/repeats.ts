@@ -10,7 +10,7 @@ const MAX_DISPLACED_BYTES: number = 4 << 20;
 /** What a displaced value costs besides its position and its bytes. */
 const OVERHEAD_BYTES = 320;
 
-/** What one node did for a request with an idempotency key. */
+/** One node's execution of a request with an idempotency key. */
 export interface Run {
   readonly node: number;
   /** By the clock of that node. */
@@ -28,7 +28,7 @@ export type Runs = readonly Run[];
 
 type Place = Position & { readonly kind: MergedKind };
 
-/** A change that makes up for a repeat. */
+/** A change that undoes a repeat. */
 export type Correction = Place &
   (
     | { readonly op: typeof ChangeOp.add; readonly by: bigint }
@@ -49,8 +49,9 @@ function dotOf({ replica, number }: { replica: KnownReplica; number: number }): 
 }
 
 /**
- * The values that this node's latest keyed changes have replaced or removed, in case those turn out to be repeats. The
- * next change of a key here ends that: otherwise a value could come back after a second, deliberate removal.
+ * The values that this node's latest keyed changes have replaced or removed, kept in case those changes turn
+ * out to be repeats. The next local change of a key discards its value, which could otherwise reappear after
+ * a second, deliberate removal.
  */
 export class DisplacedValues {
   readonly #values = new Map<string, { readonly by: Dot; readonly value: Uint8Array }>();
@@ -91,7 +92,7 @@ function textOf({ kind, name, key }: Position): string {
   return Buffer.concat([Uint8Array.of(kind, name.length), name, key]).toString('latin1');
 }
 
-/** Whether a node that has seen so many changes of each replica has that of a run. */
+/** Whether a node has the change of a run. `seenOf` returns the last change of a replica that the node has. */
 export function isSeen(
   { change }: Run,
   replicas: Replicas,
@@ -108,8 +109,9 @@ function read(change: Uint8Array): ChangeReader {
 }
 
 /**
- * The requests that have run at several nodes, and how to leave the effect of their first runs alone. Only the node of
- * a repeat corrects it. If others removed its version, too, that node could not tell them from a client that removed it.
+ * The requests that have run at several nodes, and the corrections that leave only the effect of their first
+ * runs. Only the node that ran a repeat corrects it: if other nodes removed its version too, that node could
+ * not distinguish their removal from a client's.
  */
 export class Repeats {
   readonly #state: MergeState;
@@ -131,7 +133,10 @@ export class Repeats {
     return this.#written.has(dotOf(version));
   }
 
-  /** Returns what makes up for this node's `repeat`; null if nothing does. The change of `first` must have arrived. */
+  /**
+   * Returns the change that undoes this node's `repeat`, or null if there is none. The change of `first` must
+   * have arrived.
+   */
   correct(repeat: Run, first: Run, displaced: DisplacedValues): Correction | null {
     if (repeat.change.length === 0) return null;
     const { decisions, store } = this.#state;
@@ -154,7 +159,8 @@ export class Repeats {
       replaced.length === 0 ? null : { ...position, op: ChangeOp.remove, replaced };
 
     if (change.op === ChangeOp.put && own.length === 0) {
-      // A client has removed what the repeat wrote, and so meant the first run, too. Over a newer value, that has lost anyway.
+      // If a client removed the repeat's version, it meant to remove the first run's too. If a newer value
+      // replaced the repeat's version, the first run has lost anyway.
       const isRemoved = versions.every((version) => dotOf(version) === firstDot || this.wrote(version));
       if (!isRemoved || mayBeDropped || this.#replaced.has(dot)) return null;
       return removal(versions.filter((version) => dotOf(version) === firstDot));
@@ -170,7 +176,8 @@ export class Repeats {
       const value = copyOf(version.bytes, version.start, version.end);
       return { ...position, op: ChangeOp.put, replaced: own, stamp: first.timeMs, value };
     }
-    // Without the value, the repeat must stand: what it displaced may have replaced the first run, and nothing would be left.
+    // If the displaced value is unknown, the repeat must stay. That value may have replaced the first run's,
+    // so removing the repeat would leave the key empty.
     const value = mayBeDropped || displacer !== repeat ? undefined : displaced.get(position, dot);
     if (value === undefined) return null;
     return { ...position, op: ChangeOp.put, replaced: own, stamp: repeat.displacedMs, value };

@@ -9,7 +9,7 @@ const ENTRY_BYTES = REPLICA_BYTES + 8;
  * were retired by decisions up to `decision` are left out if the node has all of their changes.
  */
 export class VersionVector {
-  /** Number of the last decision that the node has carried out. */
+  /** Number of the last decision that the node has applied. */
   readonly decision: number;
   /** Offset at which the vector ends in the bytes from which it was decoded. */
   readonly end: number;

@@ -10,7 +10,7 @@ import type { Runtime } from '../../../util/runtime.ts';
 
 /* The types of locks, and the requests that are written and read by hand for speed. All others derive from `Locks`. */
 
-/** Of an array of three values. */
+/** The first byte of a msgpack array with three elements. */
 const CLAIM_HEADER = 0x93;
 const NIL = 0xc0;
 

@@ -115,7 +115,7 @@ export async function requireReached(
   after: number,
   reached: (level: 'local' | 'linearizable') => Promise<number>,
 ): Promise<void> {
-  // Usually the node has, and need not ask the others.
+  // Usually the local node has reached the revision, and need not ask the others.
   if (after <= (await reached('local'))) return;
   const revision = await reached('linearizable');
   if (after <= revision) return;

@@ -22,7 +22,10 @@ export class Expiry {
     return this.timeMs < this.#graceEndMs;
   }
 
-  /** Returns when an entry expires; 0: never. A kept entry has its grace even before the timers have come to it. */
+  /**
+   * Returns when an entry expires; 0: never. A kept entry gets its grace period even before a tick has
+   * prolonged it.
+   */
   endOf(entry: KeyedEntry): number {
     const endMs = endOf(entry);
     return endMs < this.#graceEndMs && isKept(entry) ? this.#graceEndMs : endMs;

@@ -12,7 +12,7 @@ const BY_NODE = new WeakMap<object, SharedHistory>();
  * memory from the node's cache. The largest history gives way, so a busy app does not cost a quiet one its changes.
  */
 export class SharedHistory {
-  /** Nothing tells a history that its namespace was dropped, or replaced by a snapshot. */
+  /** Weak references, because a history is not told when its namespace is dropped or replaced by a snapshot. */
   readonly #histories = new Set<WeakRef<History>>();
 
   /** @param node any object that all machines of a node have in common */

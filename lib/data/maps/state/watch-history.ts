@@ -87,7 +87,7 @@ export class WatchHistory implements History {
     return true;
   }
 
-  /** The size that it can keep whatever other namespaces do. */
+  /** The size that this history can keep, whatever other namespaces do. */
   get #sureBytes(): number {
     return this.#maxBytes() * Math.min(1, TOGETHER / (this.#shared?.count ?? 1));
   }

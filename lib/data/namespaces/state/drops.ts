@@ -10,7 +10,10 @@ interface Drop {
 export class Drops {
   /** The latest drops, the oldest first. */
   readonly #byName = new Map<string, Drop>();
-  /** The highest `lastId` of those that were forgotten. Any new namespace may have one of their names. */
+  /**
+   * The highest `lastId` of the forgotten drops. It applies to every new namespace, because the dropped names
+   * are no longer known.
+   */
   #forgottenId = 0;
 
   revisionOf(name: string): number {
@@ -48,7 +51,10 @@ export class Drops {
   }
 }
 
-/** Without an id, a line of a snapshot is what it was before the level that keeps ids. */
+/**
+ * Appends the ID only if there is one, so that the snapshot line keeps the format from before
+ * `KEPT_IDS_LEVEL`.
+ */
 export function withId(line: string, id: number): string {
   return id > 0 ? `${line} ${id}` : line;
 }

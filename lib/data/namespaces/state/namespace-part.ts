@@ -82,14 +82,14 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   #drops = new Drops();
   /** The active features of the machine around this part, in their order. */
   #features: readonly string[] = [];
-  /** It answers for namespaces that do not exist, and is never changed. */
+  /** An empty machine that answers queries for namespaces that do not exist. No command is applied to it. */
   #empty: StateMachine | null = null;
   #topics = new Topics();
   #onDropped: (name: string) => void = () => undefined;
   #pauses: PartPauses | undefined;
   readonly #touchAll = (): void => this.#tenants.byName.forEach((tenant) => this.#tenants.touch(tenant));
   #starts = new Int32Array(64);
-  /** It stays empty. Through it, machines that are made later find the node's pager. */
+  /** An empty pool, through which machines that are created later find the node's pager. */
   readonly #pool = new SlabPool({ lastId: 0, anyOpen: () => false });
   /** The child that stands for the namespaces themselves: it gets the requests that list and drop them. */
   readonly #own: Askable;
@@ -166,7 +166,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     to.scope = tenant?.scope ?? topicOf(bytes, nameAt, inner);
   }
 
-  /** Those of the machines inside would replace the counts of the machine around this part. */
+  /** Omits the counts of the inner machines, which would overwrite those of the outer machine. */
   counts(): Readonly<Record<string, number>> {
     return { namespaces: this.#tenants.byName.size };
   }

@@ -3,7 +3,7 @@ import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import type { Calendar, StateMachine, TickMeta } from '../../../machine/state-machine.ts';
 import { topicOf, type Topics } from '../../../machine/topics.ts';
 
-/** A namespace with its machine, and what that machine has said since its last change. */
+/** A namespace with its machine, and cached values that stay valid until the machine changes. */
 export class Tenant {
   readonly name: string;
   readonly machine: StateMachine;
@@ -37,8 +37,8 @@ const BUCKETS = 1024;
 const RECHECK_MS = 1000;
 
 /**
- * All namespaces, in the order in which they were made. A node asks for timers after each entry, so only machines that
- * have changed are asked in turn.
+ * All namespaces, in the order in which they were made. A node asks for timers after each entry, so only the
+ * machines that have changed are asked again.
  */
 export class Tenants implements Calendar {
   readonly byName: Map<string, Tenant> = new Map();
@@ -129,7 +129,7 @@ export class Tenants implements Calendar {
         for (const command of own ?? [])
           commands.push(Buffer.concat([namespacePrefix(tenant.name), command]));
         if (own === null) tenant.calendarMs = wallMs + RECHECK_MS;
-        // They may be refused, and are due again then.
+        // The commands may be refused, so ask the calendar again at once.
         else tenant.calendarMs = own.length > 0 ? -Infinity : calendar.nextMs;
       }
       this.#calendarMs = Math.min(this.#calendarMs, tenant.calendarMs);

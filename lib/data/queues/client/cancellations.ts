@@ -8,7 +8,10 @@ import { warnOnce } from '../../../util/warn-once.ts';
 
 /** Most jobs are over before this time, and need no query. */
 const BEGIN_MS = 20;
-/** A node keeps a query that was aborted until its wait is over, so the next job reuses it. */
+/**
+ * How long the query stays open after the last job, for the next job to reuse. A node would keep an aborted
+ * query until its wait is over.
+ */
 const LINGER_MS = 1000;
 const WAIT_MS = 10_000;
 const PAUSE_MS = 200;
@@ -26,7 +29,10 @@ export class Cancellations {
   readonly #calls: PartCalls;
   readonly #queue: string;
   readonly #jobs = new Set<Cancellable>();
-  /** The last answer. A job may ask for its signal only after it has come. */
+  /**
+   * The cancelled IDs in the last answer. They are kept because a job may read its signal only after that
+   * answer has arrived.
+   */
   #ids: ReadonlySet<number> = new Set();
   #following: AbortController | null = null;
   #timer: NodeJS.Timeout | undefined;

@@ -43,7 +43,7 @@ async function* jobsUntilLeft<Value>(
       const isSuspect = job.atOnce === 0;
       if (isSuspect) await isolate(job);
       if (isSuspect && job.end !== null) continue;
-      // The program that left while this job was on its way would never settle it.
+      // If the program left the loop while this job was being taken, nobody would settle the job.
       if (left.aborted || (isSuspect && stopped.aborted)) {
         await giveBack([job]);
         return;
@@ -57,9 +57,10 @@ async function* jobsUntilLeft<Value>(
 }
 
 /**
- * Returns a function that resolves when a job which must run alone may begin. Other suspects do not wait here, and get to
- * that point after a few more crashes: a program may collect jobs before it settles any, and one killed process must not
- * stall it. Such a program cannot run a job alone at all, so it is no longer held up once that has shown.
+ * Returns a function that resolves when a job that must run alone may begin. Other suspects do not wait,
+ * because a program may collect several jobs before it settles any, and one killed process must not stall it.
+ * They have to run alone only after further crashes. A program that has kept such a job unsettled for
+ * `EXCLUSIVE_MS` cannot isolate jobs, and is no longer delayed.
  */
 function isolator<Value>({ stopped, suspects }: JobFeed<Value>): (job: Job<Value>) => Promise<void> {
   let last: { readonly job: Job<Value>; readonly sinceMs: number } | undefined;

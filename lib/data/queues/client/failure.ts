@@ -35,7 +35,10 @@ export function ofPushMany(
   return withFault('program', new CordwoodError('LIMIT', message, { cause: error }));
 }
 
-/** For a token that may not read the queue's settings. The refusal is a replicated answer, so its text can never change. */
+/**
+ * Parses `maxJobs` from the refusal, for a token that may not read the queue's settings. The refusal is a
+ * replicated answer, so its text never changes.
+ */
 function limitNamedIn({ message }: CordwoodError): number {
   return Number(/ its limit of (\d+) jobs/.exec(message)?.[1] ?? 0);
 }
@@ -54,12 +57,15 @@ export function isOfClosedClient(thrown: unknown): boolean {
   return isCausedBy(thrown, (error) => error.code === 'CLOSED' && faultOf(error) === undefined);
 }
 
-/** Whether such an outage concerns every call, unlike one full queue or one lost lock. */
+/** Whether the error is an outage that affects every call, unlike one full queue or one lost lock. */
 export function isOfWholeCluster(thrown: unknown): boolean {
   return isCausedBy(thrown, (error) => faultOf(error) === undefined && isRetryable(error));
 }
 
-/** Whether a handler would throw this in a cluster that is well, too: if it is too slow, or uses a revoked token. */
+/**
+ * Whether a handler could also get this error from a healthy cluster, because it is too slow or uses a
+ * revoked token.
+ */
 export function isUnclear(thrown: unknown): boolean {
   return isCausedBy(
     thrown,

@@ -7,13 +7,17 @@ export const PAUSE_MS = 200;
 /** Why a command about a job has failed. */
 export interface Refusal {
   readonly error: unknown;
-  /** An earlier try had an unknown outcome, so the refusal may only show that it was carried out. */
+  /**
+   * An earlier attempt had an unknown outcome, so the refusal may only mean that the command was already
+   * applied.
+   */
   readonly mayBeSettled: boolean;
 }
 
 /**
- * Repeats a command about a job until the cluster has answered, also after the lease: until another worker takes the job,
- * a late report still counts. Only a worker that has stopped gives up then. Resolves to null if it was carried out.
+ * Retries a command about a job until the cluster answers, even after the lease has ended: a late report
+ * counts until another worker takes the job. Only a stopped worker gives up at the end of the lease. Resolves
+ * to null if the command was applied.
  */
 export async function insist(
   job: { isReporting: boolean; hasLapsed(): boolean },

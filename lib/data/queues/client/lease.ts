@@ -26,7 +26,10 @@ export interface LeasedJob extends RenewedJob {
 
 /** Who renews a lease. */
 export interface LeaseKeeper {
-  /** Whether the job is certain to be settled in the end. It is then renewed until the cluster refuses. */
+  /**
+   * Whether the keeper is certain to settle the job eventually. The lease is then renewed until the cluster
+   * refuses.
+   */
   readonly alwaysSettles: boolean;
   /** Aborts when it takes no more jobs. */
   readonly stopped: AbortSignal;
@@ -42,7 +45,10 @@ export class Lease {
   lengthMs: number;
   /** The length that the program has asked for last. The cluster remembers only that of the take. */
   chosenMs: number | undefined;
-  /** It must call `renew` after `renewalInMs`: most jobs are over before that, and need no timer. */
+  /**
+   * The keeper must call `renew` after `renewalInMs`. Most jobs end before that, and so need no timer of
+   * their own.
+   */
   keeper: LeaseKeeper | undefined;
   /** The refusal of the last renewal, if that was for want of a permission. */
   forbidden: CordwoodError | undefined;
@@ -119,7 +125,8 @@ export class Lease {
       this.noteRefusal(error);
     };
     job.extend().then(goOn, goOn);
-    // A program that has not looked at the lease goes on with its job during an outage, so the renewals go on, too.
+    // A program that never reads the signal continues its job during an outage, so the renewals must continue
+    // too.
     if (keeper?.alwaysSettles !== true && (job.isWatched || this.#limitMs < Infinity)) this.watch();
   }
 
@@ -151,8 +158,8 @@ export class Lease {
   }
 
   /**
-   * The job's time is over by this process's clock. After an outage, the cluster still waits for a renewal, so the job is
-   * kept if that cannot hold it forever.
+   * Called when the lease has expired by this process's clock. After an outage, the cluster still accepts a
+   * renewal, so a job that its keeper is certain to settle is only interrupted, not given up.
    */
   lapse(): void {
     if (this.keeper?.alwaysSettles === true && this.#endMs < this.#limitMs) this.#job.interrupt(this.error());

@@ -43,7 +43,7 @@ const SHORT = new Map([
 export class Cron {
   /** Whether it uses what came with level 3: seconds, ranges that wrap around, whole names, `?`, `L` or `#`. */
   isExtended = false;
-  /** What is valid, but can hardly be meant. */
+  /** Describes a part of the expression that is valid, but probably unintended. */
   mistake: string | undefined;
   /** These three are sorted. */
   readonly #seconds: readonly number[];
@@ -195,7 +195,7 @@ const zoneFormats = new Map<string, Intl.DateTimeFormat>();
 
 /** Returns a function that tells how far the local time of a zone is ahead of UTC at a moment. */
 function offsetsOf(zone: string): (timeMs: number) => number {
-  // Intl ignores case, so without this there would be no end of names for one zone.
+  // Intl ignores case, so normalize it, or the cache could grow with every spelling of one zone.
   const timeZone = zone.toLowerCase();
   const format =
     zoneFormats.get(timeZone) ?? new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });

@@ -16,7 +16,10 @@ export interface CronRule {
   readonly zone?: string;
 }
 
-/** Reads a rule. Returns a string if something is wrong with it. Whether its zone exists, replicas cannot agree on. */
+/**
+ * Reads a rule. Returns a string if something is wrong with it. The zone is not checked, because replicas may
+ * disagree on whether it exists.
+ */
 export function readRule(bytes: Uint8Array, start: number, end: number): ScheduleRule | string {
   let value: unknown;
   try {

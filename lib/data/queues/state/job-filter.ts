@@ -7,7 +7,7 @@ import { State } from './queue-head.ts';
 
 /** One step looks at no more jobs than this. It affects results, so it must never change. */
 const MAX_JOBS = 2000;
-/** Nor at further jobs once their bodies add up to this. */
+/** A step also ends when the bodies that it has read add up to this size. */
 const MAX_BYTES = 8 * 1024 * 1024;
 
 /** Tells which jobs of a queue have the group and the reason that a request names, and when a step has done enough. */
@@ -33,7 +33,7 @@ export class JobFilter {
     return this.#seenJobs >= MAX_JOBS || this.#seenBytes >= MAX_BYTES;
   }
 
-  /** Counts work that is worth looking at so many jobs. */
+  /** Charges the step for work that costs as much as examining this many jobs. */
   spend(jobs: number): void {
     this.#seenJobs += jobs;
   }

@@ -25,7 +25,7 @@ const TOO_LONG = Buffer.from('the job took longer than its time limit');
 const GIVEN_BACK = Buffer.from('its worker gave it back');
 const NO_RUNS_LEFT = Buffer.from('maxRuns allows no further run: ');
 const LOWERED = Buffer.from('it was lowered while the job waited');
-/** The longest pause after a batch has failed. Most of its jobs have done nothing wrong. */
+/** The longest pause after a batch has failed. It is short, because most of the batch's jobs are not at fault. */
 const BATCH_PAUSE_MS = 1000;
 
 /** What a worker says when it gives a job back. */
@@ -33,9 +33,9 @@ export interface GiveBack {
   readonly delayMs: number;
   /** Empty if it gives none. */
   readonly reason: Uint8Array;
-  /** No handler has seen the job. Without this word, every take counts as a run. */
+  /** No handler has seen the job. Without this flag, every take counts as a run. */
   readonly isUnstarted: boolean;
-  /** An error that passes has stopped the handler, and the cluster chooses the pause. */
+  /** A transient error has stopped the handler, and the cluster chooses the pause. */
   readonly isPostponed: boolean;
   /** How many jobs were stopped as one batch, if that may be the fault of one. */
   readonly together: number;
@@ -125,8 +125,8 @@ export class JobMoves {
   }
 
   /**
-   * Makes way for a debounced push that has found a job with its key. Returns that job's id if it keeps running; 0 if it
-   * is removed, so that `replace` can add the new job in its place.
+   * Frees the key of the job that a debounced push has found. Returns that job's id if it keeps running; 0 if
+   * it is removed, so that `replace` can add the new job in its place.
    */
   vacate(job: JobCursor): number {
     if (job.state === State.taken) this.#jobs.setKey(job, null);
@@ -216,8 +216,9 @@ export class JobMoves {
   }
 
   /**
-   * The same among the jobs of one group and priority. Postponed jobs are older than those that have not had their turn, so
-   * a binary search finds the first of these. Returns whether the cursor has a job.
+   * Like `#readPastPostponed`, among the jobs of one group and priority. Postponed jobs are older than those
+   * that have not run yet, so a binary search finds the first job that has not. Returns whether the cursor
+   * has a job.
    */
   #readPastRanked(job: JobCursor): boolean {
     const jobs = this.#jobs;
@@ -334,7 +335,10 @@ export class JobMoves {
     return this.#requeue(job, nowMs, delayMs) ? delayMs : null;
   }
 
-  /** The same after its lease has ended. Its worker lives, so the job has not taken it down, and gets its attempt back. */
+  /**
+   * Like `giveBack`, after the lease has ended. The worker is alive, so the job did not crash it, and the
+   * attempt is refunded.
+   */
   giveBackLate(job: JobCursor, nowMs: number, how: GiveBack): number | null {
     const { attempts, level, runCounts } = this.#jobs;
     job.extras.lateToken = 0;
@@ -427,7 +431,8 @@ export class JobMoves {
     this.totals.queue_fail_total++;
     const delayMs = pauseMs(this.#backoffOf(job), job.key.id, job.tries);
     const maxBatch = together > 1 ? job.record.get(Note.maxBatch) : 1;
-    // A job that was handed out by itself pays even if its worker has batched it again, or it would be tried forever.
+    // A job that was handed out alone loses an attempt even if its worker has batched it again, or it would
+    // be retried forever.
     if (maxBatch === 1 || this.#mustCount(job))
       return this.#endTry(job, nowMs, reason, isFinal ? null : delayMs) ? delayMs : null;
     job.editRecord().set(Note.maxBatch, smaller(together, maxBatch));
@@ -449,7 +454,7 @@ export class JobMoves {
       jobs.extend(job, graceEndMs);
       return;
     }
-    // Whatever becomes of this job, the others of its worker must learn that they had its company.
+    // Record the worker's job count in any case, so that its other jobs do not later seem to have run alone.
     const take = jobs.takes.find(token);
     const lease = take && {
       take,
@@ -512,7 +517,7 @@ export class JobMoves {
   retry(job: JobCursor, nowMs: number): boolean {
     job.tries = 0;
     this.#jobs.runCounts.reset(job);
-    // After an outage, a whole backlog would otherwise be taken one by one.
+    // Clear the batch limit, or after an outage a whole backlog would be taken one job at a time.
     job.record.set(Note.maxBatch, null);
     return this.#revive(job, nowMs);
   }
@@ -635,7 +640,7 @@ export class JobMoves {
     else if (jobs.keys.idOf(job.key.queue, textOf(key)) === 0)
       jobs.setKey(job, textOf(formerKeys.forget(job)), nowMs);
     else {
-      // A late `giveBack` would let it start without its key.
+      // Clear the token, or a late `giveBack` would let the job start without its key.
       job.extras.lateToken = 0;
       job.extras.write();
       formerKeys.addWaiter(job, key);

@@ -62,7 +62,10 @@ const WITHOUT_TIMERS = [
   'queueRuns',
   'returning',
 ] as const;
-/** That of all who wait for a notice. With the topic of its queue, a push would call them instead of a worker. */
+/**
+ * The topic of all clients that wait for a failure notice. If they used their queue's topic, a push would
+ * wake them instead of a worker.
+ */
 export const TOPIC_OF_NOTICES: number = topicOfNumber(0, QueueOp.failed);
 
 /**
@@ -134,7 +137,7 @@ export class JobStore {
 
   hasRoomFor(bytes: number): boolean {
     if (this.level >= QueueLevel.debounce) return true;
-    // The memory is never smaller than its content, and adding up all maps for each push takes longer.
+    // The allocated size is an upper bound, and is much cheaper to read than the sum over all maps.
     return this.store.allocatedBytes + bytes <= MAX_BYTES || this.bytes + bytes <= MAX_BYTES;
   }
 

@@ -17,7 +17,7 @@ import { ASIDE_MS } from './successors.ts';
 /** A plain `retry` removes no more superseded jobs than this. It affects results, so it must never change. */
 const MAX_SUPERSEDED = 20_000;
 
-/** Carries out `cancel`, `retry` and `discard`. Each method takes a cursor that points to the queue. */
+/** Applies `cancel`, `retry` and `discard`. Each method takes a cursor that points to the queue. */
 export class OperatorCommands {
   readonly #jobs: JobStore;
   readonly #moves: JobMoves;
@@ -33,7 +33,8 @@ export class OperatorCommands {
     const isKeyed = command.key.isGiven;
     const fault = faultOfCancel(command);
     if (fault !== null) return refuse(out, Status.badCommand, fault);
-    // They go first, because the key would pass to one of them, and start it.
+    // Cancel the jobs that wait for the key first. Otherwise the freed key would pass to one of them, and
+    // start it.
     const waiterId = isKeyed ? this.#cancelWaiters(job, command.key.text, nowMs) : 0;
     job.key.id = isKeyed ? jobs.keys.idOf(job.key.queue, command.key) : command.id.number;
     if (!jobs.readAny(job) || (isKeyed && job.extras.isCancelled)) {
@@ -123,7 +124,8 @@ export class OperatorCommands {
     job.key.id = 0;
     for (let superseded = 0; moved < most && this.#jobs.readNext(job, State.failed);) {
       if (move()) moved++;
-      // A true count would end the repeats, and leave the other jobs failed without a word.
+      // Report `most`, because the true count would end the caller's loop, and silently leave the remaining
+      // jobs failed.
       else if (++superseded === MAX_SUPERSEDED) return most;
     }
     return moved;

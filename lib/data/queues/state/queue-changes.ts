@@ -48,7 +48,7 @@ export class QueueChanges {
     this.#operators = new OperatorCommands(jobs, this.moves);
   }
 
-  /** Carries out a command, writes its answer and returns the status. */
+  /** Applies a command, writes its answer and returns the status. */
   apply(op: number, command: QueueCommand, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
     const job = this.cursor;
     const isThere = this.#jobs.openQueue(job, command.name);
@@ -124,7 +124,7 @@ export class QueueChanges {
     for (let i = 0; i < TIMERS_AT_ONCE && jobs.timers.isDue(timeMs); i++) {
       jobs.timers.prefetch(timeMs, jobs.prefetchTimer);
       const kind = this.#fireTimer(this.cursor, timeMs);
-      // Each of these is a whole step's work by itself.
+      // Each of these cases uses up the work budget of a whole tick.
       if (kind === Timer.review || kind === Timer.bounds || jobs.takes.searched > TAKES_AT_ONCE) break;
     }
     if (jobs.dropped.count > 0) jobs.removeDropped();
@@ -204,7 +204,7 @@ export class QueueChanges {
       const { rules } = job.queue;
       const differs = (name: (typeof RULE_SETTINGS)[number]): boolean =>
         settings[name] !== undefined && settings[name] !== rules.get(Rule[name]);
-      // Programs set their settings at each start.
+      // Review the groups only after a real change, because programs set their settings at each start.
       const concernsGroups = differs('groupMaxTaken') || differs('groupPerMinute');
       for (const name of RULE_SETTINGS.filter(differs)) rules.set(Rule[name], settings[name]!);
       if (concernsGroups) groups.review(job);

@@ -47,7 +47,8 @@ export class QueueDryRun implements DryRun {
   condition(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
     const command = this.#command;
     if (opOf(bytes, start, end) !== QueueOp.expect) return null;
-    // The reader leaves the levels of queries alone, but a condition is part of a command.
+    // The reader does not check the level of a query, but a condition is part of a command, and so needs that
+    // check.
     if (this.#jobs.level < QueueLevel.attempts && arrayLength(bytes, start, end) > 3)
       return command.refuse(out, TOO_MANY_FIELDS);
     if (command.query(bytes, start, end) < 0) return command.refuse(out);
@@ -152,10 +153,11 @@ export class QueueDryRun implements DryRun {
       return refuse(out, Status.badCommand, `job ${id} is acknowledged twice`);
     const refusal = refusalOfReport(this.#jobs, job, QueueOp.ack, this.#command, out);
     if (refusal !== null) return refusal;
-    // Whoever cancelled it was told so, and relies on it that the job's effects are not committed.
+    // The caller that cancelled the job was told that it succeeded, and relies on the job's effects not being
+    // committed.
     if ((job.extras.isCancelled && this.#jobs.level >= QueueLevel.attempts) || pending.cancelled.has(id))
       return refuseWith(out, Status.notFound, 'jobCancelled', id);
-    // A job whose lease has ended may be the one that such a push replaces.
+    // An earlier push with a key in this transaction may replace a job whose lease has ended.
     if (pending.hasKeyedPush && job.state !== State.taken)
       return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);
     pending.acknowledged.add(id);

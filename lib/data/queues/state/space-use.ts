@@ -26,7 +26,7 @@ export function spaceUseOf(op: number, command: QueueCommand, jobs: JobStore, jo
   }
 }
 
-/** Whether a push only finds the job that has its key, or gives it a value that is no longer. */
+/** Whether a push only finds the job that has its key, or replaces its value with one that is no larger. */
 function addsNoData({ name, key, debounce, value }: QueueCommand, jobs: JobStore, job: JobCursor): boolean {
   if (!key.isGiven || !jobs.findQueue(job, name)) return false;
   job.key.id = jobs.keys.idOf(job.key.queue, key);
@@ -46,7 +46,8 @@ export function growthOf(op: number, command: QueueCommand, jobs: JobStore, job:
   const hasQueue = jobs.findQueue(job, command.name);
   const isByKey = hasQueue && op === QueueOp.cancel && key.isGiven;
   job.key.id = isByKey ? jobs.keys.idOf(job.key.queue, key) : id.number;
-  // Such an ack fails its transaction, and the worker must hear that instead of waiting for room.
+  // An ack of a missing job fails its transaction, and the worker must get that error instead of waiting for
+  // space.
   if (!hasQueue || !jobs.readAny(job)) return op === QueueOp.ack ? -Infinity : 0;
   jobs.readBody(job);
   return (op === QueueOp.ack ? value.end - value.start : 0) - JOB_BYTES - job.body.position;

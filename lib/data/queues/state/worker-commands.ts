@@ -33,7 +33,7 @@ const NIL = Uint8Array.of(0xc0);
 /** How many jobs without a run left one take moves to the failed ones. It must never change within a level. */
 const USED_UP_AT_ONCE = 1000;
 
-/** Carries out the commands of workers. Each method takes a cursor that points to the queue. */
+/** Applies the commands of workers. Each method takes a cursor that points to the queue. */
 export class WorkerCommands {
   readonly #jobs: JobStore;
   readonly #moves: JobMoves;
@@ -56,7 +56,8 @@ export class WorkerCommands {
     const jobs = this.#jobs;
     const { body, extras } = job;
     const atOnce = worker.isGiven && job.hasRecord ? job.record.get(Note.atOnce) : null;
-    // A job that must run alone first waits for others, and that is not its own time.
+    // A job that must run alone first waits for other jobs, and that wait must not count towards its time
+    // limit.
     const keepsTime = worker.isGiven && (byHand.number !== 1 || atOnce === ALONE);
     this.#moves.lease(job, timeMs, revision, leaseMs.number || job.queue.get(Head.leaseMs), keepsTime);
     const timeLimitMs = jobs.timeLimitMsOf(job);
@@ -124,7 +125,10 @@ export class WorkerCommands {
     return true;
   }
 
-  /** The same for a `take`. Only the library asks for details: the callers of other APIs share a gateway's session. */
+  /**
+   * Like `leaseMany`, for a `take`. Only the library asks for details: the callers of other APIs share a
+   * gateway's session.
+   */
   leaseOne(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
     this.#usedUp = 0;
     if (!this.#readNext(job, command, meta.timeMs)) return false;
@@ -181,7 +185,7 @@ export class WorkerCommands {
     return true;
   }
 
-  /** Carries out a worker's command about a job, if the worker still has the job. */
+  /** Applies a worker's command about a job, if the worker still has the job. */
   report(
     job: JobCursor,
     op: number,
@@ -230,8 +234,9 @@ export class WorkerCommands {
   }
 
   /**
-   * Acknowledges each of the jobs that the worker still has or had last, and whose result nobody wants. Writes the places of the others,
-   * for which `ack` has more to do or to say. With `ofFailed`, it confirms notices in the same way.
+   * Acknowledges each of the jobs that the worker still has or had last, and whose result nobody wants.
+   * Writes the indexes of the other jobs, which need an `ack` of their own. With `ofFailed`, it confirms
+   * notices in the same way.
    */
   ackMany(
     job: JobCursor,
@@ -264,7 +269,8 @@ export class WorkerCommands {
 
   #finishPlain(job: JobCursor, token: number, nowMs: number): boolean {
     const jobs = this.#jobs;
-    // The worker's next take follows this command, and would get a late job before an `ack` of its own arrived.
+    // Accept late acks here too. The worker's next take follows this command, and would get the job again
+    // before a separate `ack` arrived.
     const mayAck =
       isTakenWith(jobs, job, token) ||
       (jobs.level >= QueueLevel.attempts && jobs.readAny(job) && wasLastTakenWith(job, token));
@@ -311,7 +317,7 @@ export class WorkerCommands {
   }
 }
 
-/** Returns how many jobs a take may have that has this one. */
+/** Returns the most jobs that a take may contain if it includes this job. */
 function largestTakeOf({ record }: JobCursor): number {
   return Math.max(1, Math.min(record.get(Note.maxBatch) ?? Infinity, record.get(Note.atOnce) ?? Infinity));
 }

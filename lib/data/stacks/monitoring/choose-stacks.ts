@@ -1,8 +1,14 @@
 /** A program with a stack for each customer must not overwhelm the monitoring system. */
 export const MAX_DESCRIBED = 200;
-/** Consumers make a stack for each value in progress, whose series would end as soon as they have begun. */
+/**
+ * The smallest backlog that gets a stack described. Consumers create a stack for each value in progress, and
+ * its metric series would end at once.
+ */
 export const MIN_BACKLOG = 2;
-/** The part of the places that each reason to describe a stack keeps, however many stacks have another reason. */
+/**
+ * The share of the limit that is reserved for each reason to describe a stack, so that one reason cannot
+ * crowd out the others.
+ */
 export const RESERVED_SHARE = 0.1;
 
 export interface StackFigures {
@@ -18,7 +24,10 @@ export function isStranded({ taken, workers }: StackFigures): boolean {
   return taken > 0 && workers === 0;
 }
 
-/** Their worker may have left, as one does that cron or an autoscaler has started. */
+/**
+ * Failed values count even without a worker, which may have exited, as one started by cron or an autoscaler
+ * does.
+ */
 export function hasFailures({ failed }: StackFigures): boolean {
   return failed > 0;
 }

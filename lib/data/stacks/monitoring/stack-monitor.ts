@@ -18,7 +18,7 @@ import {
 
 /** A caller waits for the survey of so many stacks, in all namespaces together. That takes a few milliseconds at most. */
 const MAX_AWAITED_STACKS = 5000;
-/** A lock and a namespace take about as long as so many stacks. */
+/** Surveying a lock or a namespace costs about as much as this many stacks. */
 const [STACKS_PER_LOCK, STACKS_PER_NAMESPACE] = [5, 20];
 const SLICE_MS = 2;
 /** Ends a slice in a simulation, whose clock stands still meanwhile. */
@@ -203,7 +203,10 @@ export class StackMonitor implements NodeService {
     return false;
   }
 
-  /** Once, because every scrape asks again. A machine that cannot be read must not hide the state of its node. */
+  /**
+   * Warns only once, because every scrape tries again. It does not throw, so that an unreadable machine does
+   * not hide the node's other metrics.
+   */
   #warn(error: unknown): void {
     if (!this.#hasWarned)
       this.#node.logger.warn({ err: error }, 'the stacks cannot be read, so they are not monitored');

@@ -77,7 +77,7 @@ export function cutStacks(table: StackTable, ranges: readonly LostRange[]): void
     above.free();
     const successor = table.create(name, 0, name.length);
     kept.handOver(successor);
-    // A peer that stands before this command knows these slabs by the old id.
+    // A peer that has not applied this command yet knows these slabs by the old ID.
     table.pool.pager?.files?.noteMove(null);
     successor.taken = stack.taken;
     table.bytes += successor.bytes;

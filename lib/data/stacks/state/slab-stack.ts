@@ -363,7 +363,10 @@ export class SlabStack implements Named, Tracked, SlabHolder, StackLayout {
     this.#dropSlabs(count);
   }
 
-  /** Leaves behind what was popped from the top slab or trimmed from the lowest, which a capture may still have. */
+  /**
+   * Copies the top and lowest slabs, so that they no longer contain popped or trimmed bytes. A capture may
+   * keep the old slabs.
+   */
   renewEnds(): void {
     const { start, floor } = this.bottom;
     if (floor > start) {

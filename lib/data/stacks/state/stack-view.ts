@@ -59,7 +59,7 @@ export class StackView implements PartView {
         stream: () => new StackStream(table.pool, capture, (place) => capture.slabs[place]!),
       };
     const stack = table.find(name.bytes, name.start, name.end);
-    // Any other has got this name since.
+    // A stack with a later mark got this name after the view was opened.
     return stack !== undefined && stack.mark < this.#id ? stack : undefined;
   }
 }

@@ -1,15 +1,18 @@
 import { MAX_HOLD_MS } from '../operations.ts';
 
-/** An attempt that takes this long is too dear to lose three times, so its first commit asks for a hold. */
+/** An attempt that takes this long is too expensive to lose three times, so its first commit asks for a hold. */
 export const SLOW_MS = 500;
 /** Time for the round trips of an attempt. */
 const SPARE_MS = 500;
-/** A hold may be this long even if the client's own calls are less patient. */
+/** A hold may last this long even if the client's own timeout is shorter. */
 const LEAST_LIMIT_MS = 2000;
 /** The share of a call's time for which a hold may delay it. */
 const SHARE = 0.8;
 
-/** Rivals go ahead before they time out, so a longer hold is of no use. Mostly they run the same program. */
+/**
+ * Returns the longest useful hold. Rivals proceed before they time out, and usually have the same timeout
+ * because they run the same program.
+ */
 function limitFor(callTimeoutMs: number): number {
   return Math.min(Math.max(Math.floor(SHARE * callTimeoutMs), LEAST_LIMIT_MS), MAX_HOLD_MS);
 }

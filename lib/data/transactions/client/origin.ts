@@ -5,7 +5,7 @@ import { unorderedChecksum } from '../../../bytes/unordered-checksum.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 import type { Step } from './steps.ts';
 
-/** Of a transaction with more targets, none is recorded. */
+/** If a transaction has more targets than this, none is recorded. */
 const MAX_TARGETS = 32;
 
 /**
@@ -16,13 +16,13 @@ const MAX_TARGETS = 32;
  */
 export type Origin = readonly [
   nonce: number,
-  /** Hashes, of the caller's `fingerprint`, */
+  /** A hash of the caller's `fingerprint`. */
   fingerprint: number | null,
-  /** of what the changes follow from: the function's source, or the conditions of a request, */
+  /** A hash of what determines the changes: the function's source, or the conditions of a request. */
   cause: number,
-  /** of the changes, if nothing else has a say in them, */
+  /** A hash of the changes, if the request alone determines them. */
   changes: number | null,
-  /** and of each key, counter, stack and queue that was read or changed. Empty if that is not known. */
+  /** A hash of each key, counter, stack and queue that was read or changed. Empty if that is not known. */
   targets: readonly number[],
 ];
 
@@ -43,7 +43,10 @@ export function sourceHashOf(work: object): number {
   return lastSource.hash;
 }
 
-/** A request that is sent again may have its properties in another order. Told to use a new key, its sender would pay twice. */
+/**
+ * Ignores the order of properties, which may differ in a retry. A false `KEY_REUSED` would make the sender
+ * use a new key, and commit twice.
+ */
 export function fingerprintOf(value: unknown): number {
   const bytes = encodeValue(value);
   return unorderedChecksum(bytes, 0, bytes.length);
@@ -94,6 +97,6 @@ export function isRepeat(sent: Origin, answered: unknown): boolean {
 function isAnother([, fingerprint, cause, changes, targets]: Origin, first: Origin): boolean {
   if (fingerprint !== null && first[1] !== null) return fingerprint !== first[1];
   if (cause === first[2]) return changes !== null && first[3] !== null && changes !== first[3];
-  // The same transaction may come with new conditions or from new code, but hardly without any of its data.
+  // A retry may have new conditions or new code, but is unlikely to share no target with the first call.
   return targets.length > 0 && first[4].length > 0 && !targets.some((target) => first[4].includes(target));
 }

@@ -49,8 +49,9 @@ export class RunningKeys {
 export class KeyUse {
   readonly end: () => unknown;
   /**
-   * Whether a transaction with the key was committed that may have been inside this attempt, or a repeat that has overtaken it.
-   * Behind a helper such as `(tx) => work(tx)`, all have the same source. Only an attempt that is watched can tell.
+   * Whether another transaction with this key committed during the attempt, and could be either nested in it
+   * or a retry that overtook it. Comparing sources cannot tell behind a helper such as `(tx) => work(tx)`;
+   * only an attempt that `SideEffects` watches can.
    */
   isInDoubt = false;
   readonly #user: KeyUser;
@@ -64,7 +65,7 @@ export class KeyUse {
     this.end = end;
   }
 
-  /** An inner transaction would run again in this attempt. */
+  /** Resets the flags, because an inner transaction would run again in this attempt. */
   beginAttempt(watch: object | undefined): void {
     this.#watch = watch;
     this.#isTaken = this.isInDoubt = false;

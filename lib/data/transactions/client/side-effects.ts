@@ -45,7 +45,7 @@ export class SideEffects {
     this.#hadNested = hadNested;
   }
 
-  /** Returns those of the transaction of `owner` whose function the caller runs in. */
+  /** Returns the side effects of the `owner`'s transaction in whose function the caller is running, if any. */
   static around(owner: object): SideEffects | undefined {
     const effects = watched === 0 ? undefined : current.getStore();
     return effects !== undefined && effects.#isWatched && effects.#owner === owner ? effects : undefined;

@@ -1,6 +1,9 @@
 import { headerBytes, msgpackEnd, strLength } from '../../../bytes/msgpack-in-place.ts';
 
-/** Enough for a function to run again, and no longer than others can bear if its process has died. */
+/**
+ * Long enough for a function to run again, and short enough for the rivals to wait out if its process has
+ * died.
+ */
 export const RESERVED_MS = 500;
 const MAX_RESERVATIONS = 256;
 

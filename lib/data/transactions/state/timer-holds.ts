@@ -32,7 +32,7 @@ export class TimerHolds {
   claim(ticket: number, dues: ReadonlyMap<string, number>, timeMs: number, holdMs: number): void {
     const claimed: TimerHold[] = [];
     for (const [part, dueMs] of dues) {
-      // Timers that have waited catch up first. Otherwise they would stay late, and leave no hold enough time.
+      // Overdue timers run first. Otherwise they would stay late, and no later hold could last long enough.
       const isCatchingUp = dueMs <= timeMs && this.untilMs(part) <= timeMs;
       const untilMs = Math.min(dueMs, timeMs) + holdMs;
       if (dueMs < untilMs && !isCatchingUp && untilMs - timeMs >= holdMs / 2)

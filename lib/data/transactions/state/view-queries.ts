@@ -44,7 +44,8 @@ export class ViewQueries {
     const { timeMs } = meta;
     let view = views.of(out, reader, timeMs);
     const { provisional } = views;
-    // The query that opened it may have had to wait for a page, and come again after another node has taken over.
+    // The query that opened the view may have waited for a page, and be retried after another node has become
+    // leader.
     let term = view?.provisionalTerm ?? 0;
     const opens = view === undefined && index === null;
     if (opens) {
@@ -98,7 +99,7 @@ export class ViewQueries {
     return (this.#newest = new ReadView(meta.index, timeMs, copyOf(scope, 0, scope.length), parts));
   }
 
-  /** If so, a view that is a moment old may show something that has expired since. */
+  /** Whether a timer is overdue. If so, even a recent view may show something that has expired since. */
   #hasLateTimer(timeMs: number): boolean {
     const siblings = this.#siblings;
     return (

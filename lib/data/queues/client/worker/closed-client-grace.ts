@@ -8,12 +8,15 @@ const GRACE_MS = 120_000;
 const JOBS_WITHOUT_GRACE = 2;
 const MAX_REMEMBERED = 100_000;
 
-/** A job in its last attempt or run is not postponed. Only a rest of its slot then protects the jobs behind it. */
+/**
+ * A job in its last attempt or run cannot be postponed. Its slot pauses instead, so that the following jobs
+ * do not fail in quick succession.
+ */
 export const LAST_RUN_REST_MS = 2000;
 
 /**
- * Decides whether a job pays an attempt for using a closed client. The error may be a bug in the job, but it also reaches
- * every job when a program shuts down in the wrong order. Only a bug outlasts the grace period.
+ * Decides whether a job loses an attempt for using a closed client. The error may be a bug in the job, but it
+ * also reaches every job when a program shuts down in the wrong order. Only a bug outlasts the grace period.
  */
 export class ClosedClientGrace {
   readonly #calls: Pick<PartCalls, 'clusterId' | 'runtime'>;

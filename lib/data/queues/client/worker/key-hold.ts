@@ -3,16 +3,19 @@ import { MovableTimer } from '../../../../util/movable-timer.ts';
 import type { Job } from '../job.ts';
 import type { TimeLimit } from './time-limit.ts';
 
-/** A handler that hangs must not block its key for good. So the hold ends after this many time limits, within these bounds. */
+/**
+ * A handler that hangs must not block its key permanently, so the hold ends after this many time limits,
+ * within the bounds below.
+ */
 const LIMITS = 10;
 const SHORTEST_MS = 5000;
 const LONGEST_MS = 300_000;
 const RENEWALS = 3;
 
 /**
- * Keeps those jobs taken that have a key, while their handler goes on past its time limit. Otherwise the next job with that
- * key would run beside it, and the older value could win. Resolves when the handler has ended, the worker stops, or the
- * bound is reached.
+ * Renews the jobs that have a key while their handler continues past its time limit. Otherwise the next job
+ * with that key would run beside it, and the older value could win. Resolves when the handler has ended, the
+ * worker stops, or the bound is reached.
  */
 export async function holdKeys(
   jobs: readonly Job[],

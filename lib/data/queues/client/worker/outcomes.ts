@@ -2,8 +2,8 @@ import { isOutage } from '../../../../client/outage.ts';
 import { isUnrecoverable } from '../failure.ts';
 
 /*
- * The rule for attempts: one counts only if this job's handler ran and failed, or took its worker down. The cluster
- * decides the second, when a lease ends. This file decides the rest; docs/job-outcomes.md has the same table.
+ * An attempt counts only if this job's handler ran and failed, or crashed its worker. The cluster judges
+ * crashes, when a lease ends. This file decides the rest; docs/job-outcomes.md has the same table.
  */
 
 /** How a handler has ended. */
@@ -16,15 +16,18 @@ export type Ending =
   /** It threw an error that says nothing about the job: see `isOutage`. */
   | 'outage';
 
-/** What had become of its job by then. */
+/** The state of the job when its handler ended. */
 export type Standing =
-  /** Also if the lease has ended and the handler does not know: its work is whole, and the cluster takes a late ack. */
+  /**
+   * The worker has the job, or the handler was not told that the lease ended. Its work is then complete, and
+   * the cluster accepts a late ack.
+   */
   | 'held'
   /** The client is closing. The program may have closed what the handler needs, such as its database. */
   | 'closing'
   /** The handler was told of the close, or of a cancellation in its batch, so it may have returned early. */
   | 'toldOfClose'
-  /** Likewise of the end of the lease. */
+  /** The handler was told that the lease ended, so it may have returned early. */
   | 'toldOfLease'
   | 'timedOut'
   | 'cancelled'

@@ -2,7 +2,7 @@ import { types } from 'node:util';
 import { isThenable } from '../../../../util/is-thenable.ts';
 import { generatorError } from './generators.ts';
 
-/** In containers and promises. It is far more than any way to group work needs. */
+/** The deepest nesting of containers and promises that is searched, far more than a handler needs. */
 const MAX_DEPTH = 16;
 
 /**

@@ -6,14 +6,20 @@ import type { Runtime } from '../../../../util/runtime.ts';
 import { insist } from '../insist.ts';
 import type { Job } from '../job.ts';
 
-/** Suspects are rare, so whoever waits because of them looks again after this time. That costs other jobs nothing. */
+/**
+ * The polling interval for code that waits because of a suspect. Suspects are rare, and polling costs other
+ * jobs nothing.
+ */
 export const LOOK_MS = 20;
 /**
- * For how long a suspect keeps other jobs out. A neighbour may run for hours, or wait for a job that this process would
- * have to take.
+ * How long a suspect blocks other jobs. This is limited because another job may run for hours, or wait for a
+ * job that this process would have to take.
  */
 export const EXCLUSIVE_MS = 30_000;
-/** How long it waits for other suspects. One of them may wait for its result. */
+/**
+ * How long a suspect waits for other suspects. This is limited because one of them may be waiting for its
+ * result.
+ */
 const LONGEST_WAIT_MS = 600_000;
 
 /** See `JobFeed`. */
@@ -31,9 +37,10 @@ interface Trial {
 }
 
 /**
- * Finds the job that crashes its worker, together with the cluster. That marks jobs that were in two crashes, and says
- * how many of them may now run at once: fewer after each crash. At 0, a job runs with no other, and pays if it crashes.
- * All workers of a thread share this, whatever their clients are, because they die together.
+ * Finds the job that crashes its worker. The cluster marks jobs that were running during two crashes as
+ * suspects, and says how many may run at once: fewer after each crash. At 0, a job runs alone, and a crash
+ * costs it an attempt. All workers of a thread share one instance, whatever their clients, because they crash
+ * together.
  */
 export class Suspects {
   /** How the cluster knows these workers, and shows them in the history of a job. */
@@ -47,7 +54,7 @@ export class Suspects {
     this.workerName = `${hostName()}:${process.pid}:${start}`;
   }
 
-  /** Returns a function that undoes this. */
+  /** Registers a feed, and returns a function that removes it. */
   join(feed: Feed): () => void {
     this.#feeds.add(feed);
     return () => void this.#feeds.delete(feed);
@@ -98,7 +105,10 @@ export class Suspects {
   }
 }
 
-/** Tells the cluster that a suspect begins with no other job. One that may not say so still runs, or it never would. */
+/**
+ * Tells the cluster that a suspect begins to run alone. If the token lacks the permission for that, the job
+ * runs anyway, or it would never run.
+ */
 export async function beginAlone(job: Job, stopped: AbortSignal): Promise<void> {
   const refusal = await insist(job, stopped, () => job.begin());
   if (refusal === null) return;

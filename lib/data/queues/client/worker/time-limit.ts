@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { MovableTimer } from '../../../../util/movable-timer.ts';
 
-/** A blocked event loop uses up one step at most. */
+/** The limit is measured in this many steps. A blocked event loop uses up at most one. */
 const STEPS = 16;
 /** Timers are this late even in an idle process. */
 const LATE_MS = 10;
@@ -45,7 +45,7 @@ export class TimeLimit extends MovableTimer {
     }, this.#stepMs).unref();
   }
 
-  /** No timer fires while a handler computes. */
+  /** Fires the limit if it has passed, because no timer fires while a handler runs synchronously. */
   check(): void {
     if (!this.#hasExpired && this.leftMs <= 0) this.move(0);
   }

@@ -32,7 +32,10 @@ export class AttemptLog {
     job.editRecord().write(this.#changed(job, ({ log }) => ({ log: withLines(log, lines) })));
   }
 
-  /** Ends the running attempt. If the job's lease has ended already, this is its worker's late word on that attempt. */
+  /**
+   * Ends the running attempt. If the job's lease has ended already, the worker's late report updates that
+   * attempt.
+   */
   end(job: JobCursor, outcome: Outcome, nowMs: number, reason: Uint8Array = NOTHING): void {
     job.editRecord().write(this.ended(job, outcome, nowMs, reason));
   }

@@ -1,9 +1,9 @@
 import { Sign, type Take } from './takes.ts';
 
 /*
- * An attempt counts only if this job's handler ran and failed, or took its worker down. Where several jobs fail together,
- * none pays. They are tried in ever smaller company instead, until the guilty one fails by itself. All of this affects
- * results, so it must never change within a level.
+ * An attempt counts only if this job's handler ran and failed, or crashed its worker. If several jobs fail
+ * together, none loses an attempt. They are retried in ever smaller groups, until the faulty job fails alone.
+ * All of this affects results, so it must never change within a level.
  */
 
 /** For `atOnce`: the job must be the only one of its worker. */
@@ -26,7 +26,8 @@ export interface EndedLease {
 export function isToBlame({ take, company, atOnce, leaderMs }: EndedLease): boolean {
   // Only a worker with a name has promised to say when a job begins, or to renew its leases.
   if (take.worker.length === 0) return company === 1;
-  // One that has not begun may still have killed its worker, for example while its value was decoded.
+  // A job that has not begun continues to the next rule: it may still have crashed its worker, for example
+  // while its value was decoded.
   if (atOnce === ALONE && (take.signs & Sign.begun) !== 0) return true;
   const mayBeUnanswered = (take.signs & Sign.renewed) === 0 && leaderMs >= take.takenMs;
   return company === 1 && !mayBeUnanswered;
@@ -41,8 +42,9 @@ export function nextAtOnce({ company, atOnce }: EndedLease): number {
 }
 
 /**
- * Returns the size of the next group, after one of this size has failed. Most first failures are nobody's fault, such as a
- * killed pod, and half the size costs little. After a second one, there probably is a guilty job, and each round is dear.
+ * Returns the size of the next group, after one of this size has failed. Most first failures are nobody's
+ * fault, such as a killed pod, and half the size costs little. After a second one, there probably is a faulty
+ * job, and each round is expensive.
  */
 export function smaller(size: number, before: number | null): number {
   return Math.max(1, Math.floor(before === null ? size / 2 : Math.min(size, before) / 4));

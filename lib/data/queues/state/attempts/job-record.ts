@@ -10,11 +10,11 @@ export const Note = {
   /** Options of its push. */
   maxBackoffMs: 0,
   jitterPercent: 1,
-  /** When the first of the debounced pushes came that this job stands for, until it is taken. */
+  /** The time of the first debounced push that this job replaces. It is cleared when the job is taken. */
   firstPushMs: 2,
   /** For the job of a schedule that has failed permanently or was restored: the time that it is for. */
   dueMs: 3,
-  /** The most jobs in a take that has this one, since its batch has failed. */
+  /** The largest take that may include this job. It is set when the job's batch has failed. */
   maxBatch: 4,
   /** See `EndedLease.atOnce`. */
   atOnce: 5,
@@ -40,7 +40,7 @@ export interface History {
   /** The key that a job has had, while it does not hold it; and the group of a job that is done. See `FormerKeys`. */
   key: Uint8Array;
   group: Uint8Array;
-  /** How many attempts had no room. */
+  /** How many attempts were dropped because the record was full. */
   omitted: number;
   /** The oldest first. */
   readonly attempts: Attempt[];
@@ -56,8 +56,8 @@ const STACK = Buffer.from('\n    at ');
 const LINE_FEED = 10;
 
 /**
- * What the level `attempts` knows of a job. A job has a record only once there is something to say, so one that succeeds at
- * once costs nothing for it. Until it is done, a job with a record also has extras, which spares the others the lookup.
+ * What the level `attempts` stores for a job. The record is created on demand, so a job that succeeds at once
+ * has none. An unfinished job with a record also has extras, so jobs without extras need no lookup.
  * ```
  * value:   | key | group | omitted u32 | attempt … |
  * attempt: | outcome u8 | startedMs u64 | endedMs u64 | worker | reason | log |

@@ -10,9 +10,9 @@ export const JobRuns = {
   maxRuns: 0,
   /** Runs that have cost no attempt. With the job's `tries`, these are all its runs. */
   free: 1,
-  /** Those of them that something broke off: an error that passes, a deployment or a crash. */
+  /** The free runs that a transient error, a deployment or a crash interrupted. */
   interruptions: 2,
-  /** Those of them in which its worker died. */
+  /** The interruptions in which the job's worker died. */
   crashes: 3,
   /** For a postponed job: the last id that was assigned when its pause ended. Jobs up to that one go first. */
   behindId: 4,
@@ -98,7 +98,7 @@ export class RunCounts {
       this.#returning.set(bytes, JOB_AT, KEY_END, bytes, 0, 0);
   }
 
-  /** Called when a job will not come back by itself. */
+  /** Removes a job from the `returning` list, when it will no longer be retried automatically. */
   unlist({ bytes }: JobKey): void {
     if (this.#returning.count > 0) this.#returning.delete(bytes, JOB_AT, KEY_END);
   }

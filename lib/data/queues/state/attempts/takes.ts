@@ -7,7 +7,10 @@ import { type Text, textOf } from '../job-key.ts';
 export const TAKE_HEAD_BYTES = 11;
 const [COMPANY_AT, FLAGS_AT, TIME_AT] = [2, 4, 5];
 const MAX_COMPANY = 0xffff;
-/** With more takes than this, the others of a worker are not looked for. It affects results, so it must never change. */
+/**
+ * With more takes than this, a worker's other takes are not searched for. It affects results, so it must
+ * never change.
+ */
 const MAX_SEARCHED = 20_000;
 const KEY_BYTES = 8;
 const NO_NAME = textOf(new Uint8Array(0));
@@ -40,7 +43,7 @@ export class Takes {
   readonly #key = Buffer.alloc(KEY_BYTES);
   readonly #keyView = viewOf(this.#key);
   readonly #name = new ByteWriter(128);
-  /** While jobs are gathered: those of one take that have ended, and are not subtracted yet. */
+  /** During `gather`: `#ended` counts the ended jobs of the take `#token` that are not subtracted yet. */
   #isGathering = false;
   #token = 0;
   #ended = 0;
@@ -108,8 +111,9 @@ export class Takes {
   }
 
   /**
-   * Returns how many jobs, of all queues, the worker of a take had when the first of their leases ended. That is stored in
-   * all its takes: otherwise the job whose lease ends last would seem to have been alone.
+   * Returns how many jobs, of all queues, the worker of a take held when the first of their leases ended. The
+   * number is stored in all takes of that worker: otherwise the job whose lease ends last would seem to have
+   * been alone.
    */
   companyOf(token: number, { worker }: Take): number {
     const map = this.#map;

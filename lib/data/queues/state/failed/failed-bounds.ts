@@ -95,7 +95,10 @@ export class FailedBounds {
     policy.set(Policy.orderedTo, key.id);
   }
 
-  /** Returns when there is something to do; null: never. Once all jobs are in order, it leaves the order at the first one. */
+  /**
+   * Returns when the next step is due, or null if never. Once all jobs are indexed, this leaves
+   * `#order.entry` at the oldest failed job.
+   */
   #dueMs({ key, queue }: JobCursor, policy: NumberRow): number | null {
     const order = this.#order;
     if (!isBounded(policy)) return null;

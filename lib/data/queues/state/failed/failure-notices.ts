@@ -9,8 +9,9 @@ export const NOTICE_BYTES = 8;
 export const CLAIM_BYTES = 16;
 
 /**
- * The permanent failures that no program has reported yet. A lease ends with no worker at hand, so a failure waits here
- * until one claims it. If that worker does not confirm it in time, the next one gets it.
+ * The permanent failures that no program has reported yet. A job can fail with no worker present, as when its
+ * lease ends, so the failure waits here until a worker claims it. If that worker does not confirm it in time,
+ * the next one gets it.
  */
 export class FailureNotices {
   /** How many this process has handed out, see `Stock.taken`. It is not a part of the state. */

@@ -102,7 +102,10 @@ export class FormerKeys {
     return key;
   }
 
-  /** Lists a job again where its entries are lost. It may have been superseded, but then a retry would remove it unseen. */
+  /**
+   * Restores the lost index entries of a job. The job becomes retryable even if it was superseded, because a
+   * retry would otherwise delete it silently.
+   */
   relist(job: JobCursor, isLost: IsLost): void {
     const { key, group } = job.record.read();
     this.#byKey.addIf(job.key, key, isLost);

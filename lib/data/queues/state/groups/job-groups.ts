@@ -13,9 +13,10 @@ import { Group, type GroupCursor, Rule } from './group-cursor.ts';
 
 const MINUTE_MS = 60_000;
 /**
- * What a minute is longer from level 3 on. The cluster's clock regains the time that it loses at a change of leader by
- * running a thousandth faster, so its minute may be 60 ms short. The rest is for a job's way from the time
- * stamp of its take to its worker. A leader that needs longer than an election timeout for that is replaced.
+ * The margin that is added to the rate window from level 3 on. After a change of leader, the cluster's clock
+ * catches up by running 0.1 % faster, so its minute may be 60 ms short. The rest allows for the delay between
+ * the time stamp of a take and the job's arrival at its worker. A leader that needs longer than an election
+ * timeout for that is replaced.
  */
 const MINUTE_MARGIN_MS = 1200;
 /** Attempts that begin within this time share one timer, which ends with the last of them. */
@@ -209,7 +210,7 @@ export class JobGroups {
       this.#turns.find(this.#keyOf(group, group.rules.get(Rule.lastTurn) + 1), JOB_AT, KEY_END);
   }
 
-  /** The same for the first job of a new group. */
+  /** Like `readArrival`, for the first job of a new group. */
   readFirstArrival(job: JobCursor): void {
     const { group } = job;
     this.#groups.find(pointTo(job, this.lastGroup + 1), JOB_AT, KEY_END);

@@ -20,7 +20,7 @@ type StateName = (typeof JOB_STATES)[number];
 type Source = (from: number) => number;
 
 const DEFAULT_PAGE_LENGTH = 100;
-/** So many jobs of other groups are skipped for the cost of looking at one job. */
+/** Skipping this many jobs of other groups costs as much as examining one job. */
 const SKIPPED_PER_JOB = 25;
 /** A step of a summary ends when its reasons have this many characters. */
 const MAX_SUMMARY_LENGTH = 100_000;
@@ -130,7 +130,10 @@ export class JobSearch {
     ];
   }
 
-  /** Groups have no index of their jobs, which every push would pay for. If the step is over first, returns where it has got. */
+  /**
+   * Scans for the group's next job, because an index of jobs by group would slow down every push. If the
+   * step's budget is spent first, returns the ID that it has reached.
+   */
   #nextInGroup({ bytes, queue }: JobKey, filter: JobFilter): number {
     const cursor = this.#jobs.extras.cursor({ from: Buffer.from(bytes.subarray(JOB_AT, KEY_END)) });
     const { entry } = cursor;

@@ -37,7 +37,8 @@ export function pastJobOf(
   job.key.id = id;
   if (!jobs.readAny(job) || job.extras.isCancelled) return null;
   const { body, extras, record, state, timeMs } = job;
-  // The push of its successor would find the key in use, and the newer value would be dropped.
+  // Skip a running job that has a successor. Otherwise the successor's push would find the key in use, and
+  // the newer value would be dropped.
   if (state === State.taken && jobs.successors.partnerOf(job.key) > 0) return null;
   const textOf = (text: Uint8Array): string | undefined =>
     text.length === 0 ? undefined : Buffer.from(text).toString();

@@ -117,8 +117,8 @@ export class QueueQueries {
   }
 
   /**
-   * The answer about a job can wait until it is done or has failed permanently, or until its version is no longer `seen`.
-   * That about cancelled jobs can wait until there are others.
+   * A query for a job can wait until the job is done or has failed permanently, or until its version differs
+   * from `seen`. A query for the cancelled jobs can wait until their version differs from `seen`.
    */
   waitMs(op: number, { id, name, seen, waitMs }: QueueCommand): number {
     const job = this.#cursor;

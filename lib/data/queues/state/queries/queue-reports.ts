@@ -90,7 +90,7 @@ function* allQueues(part: Asked, jobs: () => JobStore, timeMs: number): Generato
     const page = ask(Queues.queues, { after, limit: 1000 });
     if (page instanceof UnreadablePage) {
       const from = Buffer.from(after === undefined ? '' : `${after}\0`);
-      // The state may be replaced between two items.
+      // Copy the names first, because the state may be replaced while this generator is suspended.
       const names = Array.from(
         readableEntries(jobs().queues, () => undefined, from),
         ({ key }) => key.buffer.toString('utf8', 0, key.position),

@@ -17,20 +17,21 @@ import { NumberRow } from '../number-row.ts';
 /** How many schedules advance in one step, so that the node can do other work in between. */
 const ADVANCED_AT_ONCE = 500;
 /**
- * If the wall clock is set back by less, jobs that have run do not run again. More is taken for the end of a time in
- * which the clock was wrong: otherwise a clock that was a year ahead for a minute would stop all jobs for a year.
+ * If the wall clock is set back by less than this, jobs that have run do not run again. A larger step counts
+ * as the correction of a wrong clock: otherwise a clock that was a year ahead for a minute would stop all
+ * jobs for a year.
  */
 const CORRECTION_MS = 3 * 3_600_000;
 const MINUTE_MS = 60_000;
-/** When schedules that need a bad page are tried again: while it is being repaired, and after nobody has supplied it. */
+/** The retry delays for schedules that need a bad page: during its repair, and after no node could supply it. */
 const REPAIR_MS = 1000;
 const MISSING_MS = 10_000;
 const NONE: readonly Uint8Array[] = [];
 
 /**
- * Computes the times of cron schedules on the leader, and makes the commands that advance them. It goes through all
- * schedules at most once a minute, and in between only through those that are due in that minute. A schedule that
- * needs a bad page is left out, so that the others go on.
+ * Computes the times of cron schedules on the leader, and makes the commands that advance them. It goes
+ * through all schedules at most once a minute, and in between only through those that are due in that minute.
+ * A schedule that needs a bad page is left out, so that the others continue.
  */
 export class CronCalendar implements Calendar {
   readonly #schedules: () => Schedules;
@@ -94,7 +95,8 @@ export class CronCalendar implements Calendar {
         const sinceMs = setMs > 0 ? Math.max(0, clusterMs - setMs) : 0;
         const queue = new ByteWriter(64);
         names.entry.copyValue(queue);
-        // A refused command would be due again at once, and delay all others.
+        // Read the command's pages first. A command that a bad page fails would be due again at once, and
+        // delay all others.
         forecast?.readAdvance(
           textOf(queue.buffer.subarray(0, queue.position)),
           textOf(body.buffer.subarray(1, 1 + body.buffer[0]!)),

@@ -100,7 +100,8 @@ export class Schedules {
     this.#setNext(key, nextMs, isByLeader);
     if (this.jobs.level >= QueueLevel.debounce) {
       const run = this.jobs.runs.open(key);
-      // The leader plans the first job from this time, which a second program must not move past that job.
+      // The leader plans the first job from `setMs`, so a second program that sets the same schedule must not
+      // move it past that job.
       if (!isUnchanged || nextMs !== UNPLANNED) run.set(Run.setMs, nowMs);
       run.set(Run.maxIdleMs, command.maxIdleMs.number);
     }

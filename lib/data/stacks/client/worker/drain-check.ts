@@ -42,7 +42,7 @@ async function hasValueInProgress(attempt: Attempt, { stack, workersPrefix }: Wo
       after,
       limit: PAGE_LENGTH,
     });
-    // An empty one counts until it has been dropped, so the workers leave nothing behind.
+    // An empty worker stack counts until it is dropped, so that the workers leave none behind.
     if (page.some(({ name }) => parseTakenName(name)?.stack === stack)) return true;
     if (page.length < PAGE_LENGTH) return false;
     after = page.at(-1)!.name;

@@ -35,7 +35,7 @@ export class LeaseKeeper<Value> {
         pauseMs = nextPauseMs(pauseMs);
       } catch (error) {
         if (signal.aborted || !this.#state.retries.mayPass(error)) throw error;
-        // A new leader keeps the lock only for a part of the lease.
+        // Retry quickly after an outage, because a new leader keeps the lock for only a part of the lease.
         pauseMs = isFull(error) ? nextPauseMs(pauseMs) : PAUSE_MS;
       }
       await pause(this.#state.runtime, pauseMs, signal);
@@ -59,7 +59,8 @@ export class LeaseKeeper<Value> {
           lost.reason,
         );
       if (running.length > 0) warn();
-      // A repeated deletion cannot tell who has removed its value. Another worker can have done so only if the lock has expired.
+      // A retried deletion cannot tell who removed its value. Another worker can have done so only if the
+      // lock expired, which a new token reveals.
       const isInDoubt = running.length === 0 && [...this.#state.open].some(isLeaving);
       const { token } = this.#state.lease;
       this.acquire(this.#releasing.signal).then(

@@ -29,7 +29,8 @@ export async function recoverRegularly<Value>(state: WorkerState<Value>, hurry: 
   };
   const pauseMs = Math.min(leaseMs / RECOVERIES_PER_LEASE, MAX_RECOVERY_PAUSE_MS);
   try {
-    // A stop lets the first one finish, or workers that stop at their first value would never recover any.
+    // The first recovery continues after a stop. Otherwise workers that stop after their first value would
+    // never recover any.
     await state.retries.untilStopped(() => recover(hurry));
     for (;;) {
       await pause(state.runtime, pauseMs, stopped);

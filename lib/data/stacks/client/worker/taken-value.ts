@@ -37,7 +37,10 @@ export class TakenValue<Value> {
     return this.#controller !== null;
   }
 
-  /** Such a handler may return before its work is done. One that has never asked for its signal cannot. */
+  /**
+   * Whether the handler may have returned before its work was done. A handler that never read its signal
+   * cannot have.
+   */
   get wasToldToStop(): boolean {
     return this.stopReason !== undefined && this.isWatched;
   }

@@ -40,8 +40,8 @@ export class ValueStarts<Value> {
   }
 
   /**
-   * Waits for the lease, and then starts the late values that no other worker has moved back. To move them back itself would
-   * download them again, and on a slow link the next ones would be as late.
+   * Waits for the lease, and then starts the late values that no other worker has moved back. Moving them
+   * back instead would mean downloading them again, and on a slow link they would be just as late.
    */
   async #startLateValues(): Promise<void> {
     const stopped = this.#state.stopped;

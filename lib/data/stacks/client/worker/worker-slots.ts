@@ -23,7 +23,10 @@ export class WorkerSlots<Value> {
   readonly #removals: ValueRemovals<Value>;
   readonly #receiver: ValueReceiver<Value>;
   #idleSlots: number;
-  /** How many idle slots take when the leader calls. It grows with each value found, so a trickle causes few takes in vain. */
+  /**
+   * How many idle slots send a take when the leader announces a value. It grows with each value found, so a
+   * trickle of values causes few empty takes.
+   */
   #burst = 1;
   /** The pause before the next take of an idle slot; 0 unless the last take has failed. */
   #takePauseMs = 0;
@@ -108,7 +111,7 @@ export class WorkerSlots<Value> {
       this.#state.forget(taken);
       this.rest();
     } else if (result instanceof Undecodable) {
-      // A close that has found nothing to wait for would not wait for `onError`.
+      // During a close, move the value back, because the close may not wait for `onError`.
       if (this.#state.isClosing) void this.giveBack(taken);
       else this.#receiver.onUndecodable(taken, result.error);
     } else {

@@ -30,7 +30,8 @@ export class WorkerState<Value> {
     this.runtime = calls.runtime;
     this.settings = settings;
     this.lease = new WorkerLease(calls, settings.names, settings.leaseMs);
-    // Also beyond the lease: on a slow link, the answers to renewals are behind those to the takes.
+    // A take may wait even beyond the lease: on a slow link, the answers to renewals queue behind the answers
+    // to takes.
     this.requests = new WorkerRequests(calls, settings.names, () => !this.isStopped);
     this.returned = new ReturnedValues(calls.runtime);
     this.#stop = new LinkedSignal(settings.signal);
