@@ -21,7 +21,8 @@ const UNFIT = /[\0\p{Cs}]/u;
 /** Returns a key as text, or its hash if it cannot be stored or could be taken for a hash. */
 export function storedKey(given: string | number, maxBytes: number = MAX_MAP_KEY_BYTES): string {
   const key = String(given);
-  // A request passes here about eight times, and a UTF-16 code unit never takes more than three bytes.
+  // Avoid measuring short keys, because each request calls this about eight times. A UTF-16 code unit never
+  // takes more than three bytes.
   const isShort = 3 * key.length <= maxBytes || Buffer.byteLength(key) <= maxBytes;
   const fits = key !== '' && isShort && !UNFIT.test(key) && !key.startsWith(HASHED);
   return fits ? key : HASHED + createHash('sha256').update(key, 'utf16le').digest('hex');
@@ -60,9 +61,9 @@ interface Put {
 const pendingPuts = new WeakMap<object, Map<string, { count: number; last: Put }>>();
 
 /**
- * Stores a value that expires. One that is too large is refused, and the key is deleted: the libraries hardly report a failed write, so
- * the program would go on reading the value that this one was to replace. The deletion is sent after the refusal, so it is
- * omitted if a later put through the same handle succeeds.
+ * Stores a value that expires. One that is too large is refused, and the key is deleted: the libraries hardly
+ * report a failed write, so the program would continue to read the value that this one was to replace. The
+ * deletion is sent after the refusal, so it is omitted if a later put through the same handle succeeds.
  */
 export async function putOrForget<Value>(
   map: ReplicatedMap<Stored<Value>>,

@@ -78,7 +78,10 @@ interface Namespace {
 const MAX_NAME_BYTES = 200;
 const warn = warner("Socket.IO's events may not reach all servers");
 
-/** The base class would serve local sockets only after the commit, when they may have left their rooms or had later events. */
+/**
+ * Serves local sockets at once. The base class would serve them only after the commit, when they may have
+ * left their rooms or received later events.
+ */
 class CordwoodAdapter extends ClusterAdapter {
   readonly #client: Client;
   readonly #group: ServerGroup;
@@ -101,7 +104,8 @@ class CordwoodAdapter extends ClusterAdapter {
         onError: inOwnContext((error) => isolated(() => onError(error))),
       },
     );
-    // Clients reconnect as soon as a server starts. The others would leave them out of their results until it is listed.
+    // Delay new sockets until this server is listed. Clients reconnect as soon as it starts, and other
+    // servers would omit them from their results.
     namespace.use?.((_socket, next) => void this.#group.whenListed().then(() => next()));
   }
 
@@ -109,7 +113,7 @@ class CordwoodAdapter extends ClusterAdapter {
     return this.#group.leave();
   }
 
-  /** Socket.IO does not catch a rejection. With a number that is never reached, its request times out. */
+  /** Socket.IO does not catch a rejection, so a failure returns `Infinity`, which makes its request time out. */
   override serverCount(): Promise<number> {
     return this.#group.count().catch(() => Infinity);
   }
@@ -157,7 +161,8 @@ class CordwoodAdapter extends ClusterAdapter {
   }
 
   protected doPublishResponse(to: string, response: ClusterResponse): Promise<void> {
-    // It has the handshakes, with their cookies and tokens.
+    // The response to `fetchSockets` bypasses the log, because it contains handshakes with cookies and
+    // tokens.
     return this.#group.send(response, to, response.type === MessageType.FETCH_SOCKETS_RESPONSE);
   }
 

@@ -97,7 +97,7 @@ export async function copyFromRedis(
   try {
     for (const queue of queues) copies.push(await QueueCopy.open(queue, BullConnection.of(connection)));
     if (!idsOnly) {
-      // All before any is read, because a child that ends changes its parent in another queue.
+      // Pause all queues before reading any, because a child that ends changes its parent in another queue.
       for (const copy of copies) await copy.pauseBoth();
       for (const copy of copies) await copy.awaitWorkers(onWait);
       for (const copy of copies) await copy.copyAll();
@@ -174,7 +174,8 @@ class QueueCopy {
 
   /** Notes first whether the copy is to be resumed, because after a failure both are paused. */
   async pauseBoth(): Promise<void> {
-    // The queue names its record, so that a copy to another cluster, or to a queue that was obliterated, begins anew.
+    // The queue names its record, so that a copy to another cluster, or to a queue that was obliterated,
+    // restarts from the beginning.
     const copyId = (await this.#to.getQueueMetaField('copyId')) ?? randomUUID();
     await this.#to.setQueueMeta({ copyId });
     this.#record = this.#from.toKey(`cordwood:${copyId}`);
@@ -290,7 +291,7 @@ class QueueCopy {
 
   async #copyJobs(found: readonly Found[], state: string): Promise<void> {
     if (found.length === 0) return;
-    // With its time, because an id of the program's own may be used again.
+    // The mark includes the job's timestamp, because a custom ID may be reused.
     const markOf = ({ json }: Found): string => `job:${json.timestamp}:${json.id}`;
     const marks = await this.#redis.hmget(this.#record, ...found.map(markOf));
     const fresh = found.filter((_, at) => marks[at] === null);

@@ -75,7 +75,8 @@ export const copy: DataCopy = {
   async prepare(source, name, client, as, replaces) {
     const hasFlows = (): boolean =>
       partOf(source).look(name, ({ tables }) => firstOf(tables.children.keys(), 1).length > 0);
-    // It changes no job, and needs the same level as the other commands of `restoring.ts`.
+    // Fail early if the cluster lacks the level of the commands in `restoring.ts`. This call needs that
+    // level, and changes no job.
     if (replaces || hasFlows()) answerOf(await client.command(call('settleChildren', as, [])));
   },
   async remove(client, name, { source, name: original, onNote }) {

@@ -45,7 +45,8 @@ export async function finishedOn(
   if (known === 0) return null;
   const runsAfter = async (id: EventId): Promise<EventRun[]> =>
     (answerOf(await client.query(call('events', name, id, 0))) as [EventRun[]])[0];
-  // Only the backup's own last event proves that this is the same queue: after `obliterate`, numbers and ids begin anew.
+  // Only the backup's own last event proves that this is the same queue: after `obliterate`, numbers and ids
+  // restart.
   const [first] = await runsAfter([ms, known - 1]);
   if (first?.[0] !== ms || first[1] !== known) return null;
   const [, last] = answerOf(await client.query(call('lastEvent', name))) as EventId;

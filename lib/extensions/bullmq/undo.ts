@@ -82,7 +82,7 @@ function candidatesOf(store: Store, queue: QueueRecord, command: string, inputs:
 function capture(stash: Stash, command: string, name: string): Capture {
   /** Keys of the stash, which sort as the jobs did. */
   const removed = new Set<string>();
-  /** Where each list goes on. The pieces of a drain alternate between its lists. */
+  /** Where each list continues. The pieces of a drain alternate between its lists. */
   const cursors = new Map<unknown, string | undefined>();
   let whole:
     | { lastId: number; settings: readonly (readonly [string, string])[]; schedulers: CopyStep[] }
@@ -207,7 +207,7 @@ async function* importSteps(
       for (const link of links) awaited.push(link);
       const [, , [, [imported]]] = decodeValue(job!) as [number, string, [string, [ImportedJob]]];
       const step = setup('importJobs', as, [withLaterFailure(imported, jobs, nowMs)]);
-      // An attempt that was interrupted may have brought back the job without its log and its links.
+      // An attempt that was interrupted may have restored the job without its log and its links.
       yield { body: isBack ? new Uint8Array(0) : step.body, items: 1, jobIds: [id] };
       yield* details.map((body) => ({ body, items: 0 }));
     }

@@ -52,7 +52,7 @@ export function etagError(kind: 'mismatch' | 'invalid', message: string): CallEr
   return new CallError(name, message, Buffer.from(details));
 }
 
-/** Converts any error of a call. The text says whether the operation may have been carried out. */
+/** Converts any error of a call. The text says whether the operation may have been applied. */
 export function toCallError(error: unknown): CallError {
   if (error instanceof CallError) return error;
   const told = CordwoodError.is(error) ? forRemoteCaller(error) : error;

@@ -14,7 +14,7 @@ export interface Leavable {
  * Makes sure that a write runs only once if it is repeated because its caller did not wait for the answer, as Dapr's
  * resiliency policies do. Such a write continues, and an equal request gets its result:
  *
- * - While it is in progress, always. Otherwise the first of the two could be carried out last, and overwrite a change
+ * - While it is in progress, always. Otherwise the first of the two could be applied last, and overwrite a change
  *   that was made after both.
  * - After it has succeeded, only if it had a condition. The condition would no longer hold, and the caller would be
  *   told that somebody else has changed the entry. Without a condition, the write is made again.

@@ -97,7 +97,7 @@ export class StateStore {
     return each(items, (item) => this.delete(shared, item));
   }
 
-  /** Carries out all operations or none. */
+  /** Applies all operations or none. */
   async transact(call: Leavable, operations: readonly StateOperation[]): Promise<void> {
     const transaction = toTransaction(operations);
     if (transaction.changes.length === 0) return;
@@ -172,7 +172,7 @@ function revisionOf({ etag }: WriteRequest): number | undefined {
   throw etagError('invalid', `${JSON.stringify(text)} is not an ETag of this store`);
 }
 
-/** Returns the time after which an entry ends by itself; undefined if it does not. */
+/** Returns the TTL of an entry; undefined if it does not expire. */
 function ttlOf({ metadata }: WriteRequest): number | undefined {
   const text = metadata['ttlInSeconds'];
   if (text === undefined || text === '') return undefined;

@@ -173,8 +173,8 @@ export class Publisher {
 
   async #push(topic: string, messages: StoredMessage[]): Promise<void> {
     const queues = await this.#subscriptions.queuesOf(topic);
-    // If one subscription is full, the message is refused for all. Full queues are tried first, before others get a
-    // copy, because those would get it again with each repetition.
+    // If one subscription is full, the message is refused for all. Full queues are tried first, before others
+    // get a copy, because those would get it again with each retry.
     const rest = queues.filter((queue) => !this.#full.has(queue));
     for (const queue of queues) if (!rest.includes(queue)) await this.#pushTo(queue, messages);
     const ends = await Promise.allSettled(rest.map((queue) => this.#pushTo(queue, messages)));

@@ -53,13 +53,17 @@ const runs: DataCopy = {
   async *steps(source, name, { as, client, destination, isPaused, onGap, onLeft, onNote }) {
     if (isPaused && !(await isPausedOn(client, as)))
       yield { body: pauseNote('queue', as), items: 0, isNote: true };
-    // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
+    // Pause the queue first, or workers would add jobs for the copied runs before the queue's own jobs are
+    // copied.
     if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
     if (isPaused || (await isPausedOn(client, as)))
       onNote(`the queue ${as} is paused. To resume it: ${commandIn(destination, 'queue', 'resume', as)}`);
     const ignore = (): void => undefined;
     let last = { range: '', isWhole: true };
-    /** Without its input or a step, a run would do something else than it has done. */
+    /**
+     * Skip a run that is incomplete. Without its input or a step, its replay would differ from what it has
+     * already done.
+     */
     const isOfWholeRun = ({ key }: Result): boolean => {
       const keys = source.hasGaps ? keysOf(key as string) : undefined;
       if (keys === undefined) return true;
@@ -112,7 +116,10 @@ export function waitingParent({ key, value }: Result): string | undefined {
   return id !== undefined && awaitsChild(decodeValue(value as Uint8Array) as StepRecord) ? id : undefined;
 }
 
-/** Lets the workers look at the children of these runs, which may have ended since the backup. That is harmless for a live run. */
+/**
+ * Adds jobs that make the workers check the children of these runs, which may have ended since the backup.
+ * That is harmless for a live run.
+ */
 function* rejoins(map: string, entries: Iterable<Result>): Generator<CopyStep> {
   const name = upkeepName(map.slice(storeName('').length));
   let last: string | undefined;
@@ -127,9 +134,9 @@ function* rejoins(map: string, entries: Iterable<Result>): Generator<CopyStep> {
 }
 
 /**
- * A failed job stands for the run that has its id, and it gets a new one. Workers would take it for a job that has crashed
- * them, and fail a run that has been retried since. One that waits makes them look at the run, and fails
- * again if that is still failed.
+ * Copies failed jobs as waiting jobs. A run refers to its failed job by id, and the copy gets a new id.
+ * Workers would mistake a failed copy for a job that crashed them, and fail a run that has been retried
+ * since. A waiting job makes them check the run, and fails again if the run is still failed.
  */
 const jobs: DataCopy = queueCopy(
   ({ id, original, push: { failedTries: _tries, reason: _reason, ...push } }) => ({
@@ -138,7 +145,10 @@ const jobs: DataCopy = queueCopy(
   }),
 );
 
-/** The new job lacks the attempts which show that a worker may have started its run. */
+/**
+ * Marks a job as taken, because its copy lacks the attempts which show that a worker may have started the
+ * run.
+ */
 function markedAsTaken(bytes: Uint8Array): Uint8Array {
   const job = decodeValue(bytes) as Partial<RunJob> | null;
   return typeof job?.run === 'string' ? encodeValue({ ...job, untaken: false }) : bytes;
@@ -152,7 +162,7 @@ function keysOf(key: string): RunKeys | undefined {
   return id === undefined ? undefined : new RunKeys(id);
 }
 
-/** An id has no control characters, and one ends it. */
+/** Extracts the run's id from a key. An id contains no control characters, and is followed by one. */
 export function idOf(key: string): string | undefined {
   return /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key)?.[1];
 }
@@ -177,7 +187,10 @@ function* inOrderOfArrival(source: CopySource, name: string, entries: Iterable<R
   }
 }
 
-/** In another cluster, that id may be the job of another run, which a retry of this one would cancel. */
+/**
+ * Removes `failedJob` from a head. In another cluster, that id may belong to another run's job, which a retry
+ * would cancel.
+ */
 function withoutJob(bytes: Uint8Array): Uint8Array {
   const { failedJob, ...head } = decodeValue(bytes) as Head;
   return failedJob === undefined ? bytes : encodeValue(head);
@@ -194,7 +207,7 @@ function listingOf(map: string, key: string, bytes: Uint8Array): unknown[][] {
   ];
 }
 
-/** Encodes a `transact` that puts a key unless the map has that, or the head of its run. */
+/** Encodes a `transact` that puts a key unless the map already has that key, or the head of its run. */
 function putUnlessLive(
   map: string,
   key: string,

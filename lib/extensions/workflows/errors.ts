@@ -4,8 +4,9 @@ import { MAX_DELAY_MS } from '../../data/queues/limits.ts';
 import type { RunFailure } from './types.ts';
 
 /**
- * What the code of a workflow catches if a step or a child has failed for good. It is made from the stored failure, also
- * the first time, so the code sees the same in each replay. Its `message` and `code` are those of the error that was thrown.
+ * What the code of a workflow catches if a step or a child has failed permanently. It is made from the stored
+ * failure, also the first time, so the code sees the same in each replay. Its `message` and `code` are those
+ * of the error that was thrown.
  */
 export class StepError extends Error {
   override readonly name: string = 'StepError';
@@ -69,7 +70,7 @@ export function failureOf(thrown: unknown): RunFailure {
   };
 }
 
-/** A getter may throw. */
+/** Reads a property of a thrown value, whose getter may itself throw. */
 function propertyOf(thrown: unknown, name: string): unknown {
   try {
     return (thrown as Record<string, unknown>)[name];
@@ -95,7 +96,7 @@ export function describeFailure({ step, message }: RunFailure): string {
   return step === undefined ? message : `step ${JSON.stringify(step)}: ${message}`;
 }
 
-/** Says why a retry repeats none of these failed steps, and what does. */
+/** Explains why a retry repeats none of these failed steps, and how to repeat them. */
 export function adviceAtDeadEnd(steps: readonly string[]): string {
   const names = JSON.stringify(steps);
   return (

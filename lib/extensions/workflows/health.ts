@@ -14,7 +14,10 @@ import { Maps } from '../../data/maps/operations.ts';
 import { MapPart } from '../../data/maps/state/map-part.ts';
 import { FAILURES_KEY, HELD, parsePostponedKey, POSTPONED, storeName } from './layout.ts';
 
-/** As for queues: a program that makes a workflow for each customer must not overwhelm the monitoring system. */
+/**
+ * Limits the workflows reported, as for queues, so that a workflow per customer does not overwhelm the
+ * monitoring system.
+ */
 const MAX_PER_NAMESPACE = 200;
 const MAX_FINDINGS = 10;
 
@@ -48,7 +51,7 @@ export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: State
 export const workflowFindings: ServiceDefinition = {
   name: 'workflows',
   create: ({ core, state }) => ({
-    // A node that is cut off would report holds that have ended.
+    // Report nothing without a leader, because a node that is cut off would report holds that have ended.
     findings: (onlyCheap) =>
       onlyCheap || core.leader === 0
         ? []
@@ -96,7 +99,10 @@ function* healthOf(machine: StateMachine): Generator<Health> {
   }
 }
 
-/** For a workflow that `healthOf` has left out. Returns undefined if its map cannot be read. */
+/**
+ * Counts the held runs of a workflow that `healthOf` has left out. Returns undefined if its map cannot be
+ * read.
+ */
 function heldRuns(machine: StateMachine, { namespace, workflow }: Labels): number | undefined {
   for (const { machine: part, namespace: own = DEFAULT_NAMESPACE } of holdersOf(machine, OPEN_VIEW)) {
     if (own !== namespace || !(part instanceof MapPart)) continue;

@@ -3,10 +3,13 @@ import { callerSide } from './caller-side.ts';
 import { describeWorkflows, workflowFindings } from './health.ts';
 import { RUNS } from './runs.ts';
 
-/** It has no part: workflows are client code on maps, queues and transactions, whose roles include them. */
+/**
+ * This data type has no part in the state machine: workflows are client code on maps, queues and
+ * transactions, whose roles include them.
+ */
 export const workflows: DataType = defineDataType({
   ...callerSide,
-  // A server loads them at its start.
+  // Replaces the lazy runs of `callerSide`, so that a server loads them at startup.
   runs: RUNS,
   service: workflowFindings,
   metrics: describeWorkflows,

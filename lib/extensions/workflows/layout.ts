@@ -6,12 +6,18 @@ import type { RunFailure, RunHold, RunInfo, RunState, StepInfo } from './types.t
  * only be added, and must be passed on by those who do not know them. docs/internals/workflows.md explains the design.
  */
 
-/** That of new runs. Those of format 1 have no marks, and stay so. */
+/** The format of new runs. Runs of format 1 have no marks, and keep their format. */
 export const FORMAT = 2;
-/** Like format 2, while a run undoes its steps. A worker that does not know of undoing would go on with the run instead. */
+/**
+ * Like format 2, while a run undoes its steps. A worker that does not support undoing would otherwise
+ * continue the run.
+ */
 export const UNDOING_FORMAT = 3;
 
-/** No id has this character, so the range of the run `a` does not include that of `a/b`. */
+/**
+ * Ends a run's id in keys. No id has this character, so the range of the run `a` does not include that of
+ * `a/b`.
+ */
 const END = '\x1f';
 
 const PREFIX = 'workflow:';
@@ -22,7 +28,10 @@ export function storeName(workflow: string): string {
   return PREFIX + workflow;
 }
 
-/** The name of the queue for its other work, which must go on while the runs are paused or fill all slots. */
+/**
+ * The name of the queue for a workflow's upkeep, which must continue while the runs are paused or fill all
+ * slots.
+ */
 export function upkeepName(workflow: string): string {
   return PREFIX + workflow + UPKEEP;
 }
@@ -47,7 +56,7 @@ export function parsePlace(place: string): { round: number; kind: StepKind; coun
   };
 }
 
-/** Returns the name in the place of a step, and the one that the code has given it if that is another. */
+/** Returns the name in the place of a step, and the one that the code has given it if that differs. */
 export function namesOf(place: string, { renamed }: StepRecord): string[] {
   return [parsePlace(place).name, renamed ?? []].flat();
 }
@@ -67,11 +76,14 @@ export class RunKeys {
   /** Followed by the idempotency key of an event. */
   readonly seen: string;
   /**
-   * Each record and message has a mark here, with the nonce, which is written and deleted with it. The head sorts between
-   * the two, so no lost range of keys takes both and leaves the run.
+   * Each record and message has a mark here, with the nonce, which is written and deleted with it. The head
+   * sorts between the two, so a lost range of keys that includes both also includes the head.
    */
   readonly marks: string;
-  /** The time of its start. It keeps the id if the whole range is lost, and sorts on the other side of that than the lists. */
+  /**
+   * Holds the run's start time. It reserves the id if the whole `range` is lost. This key and the lists sort
+   * on opposite sides of `range`.
+   */
   readonly taken: string;
 
   constructor(id: string) {
@@ -86,7 +98,7 @@ export class RunKeys {
     this.taken = TAKEN + id + END;
   }
 
-  /** For the key of a record or a message, or a prefix of such keys. */
+  /** Returns the key of the mark for the key of a record or a message, or a prefix of such keys. */
   markOf(key: string): string {
     return this.marks + key.slice(this.range.length);
   }
@@ -161,7 +173,10 @@ export function idInList(key: string): string {
   return key.slice(key.indexOf('/', LISTS.length) + 15);
 }
 
-/** The code that the last worker has started with, or that has outlived it. */
+/**
+ * The deployed code: that of the worker that started last or, once those workers are gone, of one that
+ * remains.
+ */
 export interface Deployed {
   readonly hash: string;
   readonly sinceMs: number;
@@ -171,9 +186,12 @@ export interface Deployed {
   readonly seed?: string | undefined;
   /** `asked`: a worker with other code wants to know whether this one still has workers. `answered`: it has. */
   readonly rollCall?: 'asked' | 'answered' | undefined;
-  /** Workers with this version have stopped renewing its entry in `VERSIONS`. Whoever removes this puts that entry once more. */
+  /**
+   * Workers with this version have stopped renewing its entry in `VERSIONS`. Whoever removes this field must
+   * put that entry once more.
+   */
   readonly silentVersion?: number | undefined;
-  /** A run was cancelled when there was no room for its `close` job, nor for a key of its own. */
+  /** Set if a run was cancelled when there was no room for its `close` job, or for a key that records this. */
   readonly lacksJobs?: true | undefined;
 }
 
@@ -182,10 +200,10 @@ export const CODE_KEY = 'code';
 /** Followed by a version: an entry that lasts while workers of that version live. */
 export const VERSIONS = 'version/';
 
-/** Followed by an id: a run that was deleted when there was no room for a job that finishes that. */
+/** Followed by an id: a run that was deleted when there was no room for a job that finishes the deletion. */
 export const REMOVING = 'removing/';
 
-/** What all jobs of a run are pushed with. */
+/** The options with which all jobs of a run are pushed. */
 export interface Routing {
   readonly group?: string | undefined;
   readonly priority?: number | undefined;
@@ -195,7 +213,7 @@ export interface Routing {
 export interface Parent {
   readonly workflow: string;
   readonly id: string;
-  /** Tells the parent from a later run with its id. */
+  /** Distinguishes the parent from a later run with the same id. */
   readonly nonce: string;
   readonly place: string;
 }
@@ -205,9 +223,12 @@ export interface Held extends RunHold {
   readonly retryFrom?: number | undefined;
   /** Set if only another attempt can show whether the cause is gone: who may make that without a `resume`. */
   readonly awaits?: 'a new worker' | 'other code' | 'a higher version' | undefined;
-  /** The place of a step that ended just before the code threw. It may be a refund, so other code must come to it first. */
+  /**
+   * The place of a step that ended just before the code threw. It may be a refund, so other code must reach
+   * it first.
+   */
   readonly beforeError?: string | undefined;
-  /** The code does not come to `step` as the journal has it. */
+  /** The code does not reach `step` as the journal records it. */
   readonly isDivergence?: true | undefined;
   /** The run was not woken for the hold, so its job is still due when its waits end. */
   readonly isAsleep?: true | undefined;
@@ -215,11 +236,17 @@ export interface Held extends RunHold {
   readonly rollback?: { readonly version: number; readonly earlier?: Held | undefined } | undefined;
 }
 
-/** Steps and events leave it alone, so it can be a condition of both without making them conflict. */
+/**
+ * The main record of a run. Steps and events do not change it, so both can use it as a condition without
+ * conflicting.
+ */
 export interface Head extends Routing {
   readonly format: number;
   readonly state: RunState;
-  /** Tells this run from others with its id: earlier ones, and those of other namespaces and clusters. */
+  /**
+   * Distinguishes this run from others with the same id: earlier ones, and those of other namespaces and
+   * clusters.
+   */
   readonly nonce: string;
   readonly startedMs: number;
   readonly endedMs?: number | undefined;
@@ -230,16 +257,16 @@ export interface Head extends Routing {
    * if the run was started without the code. A stored head may also omit the version 0.
    */
   readonly version?: number | undefined;
-  /** The lowest that has worked on its present journal. Absent: the same. */
+  /** The lowest version that has worked on the run's current journal. If absent, it equals `version`. */
   readonly lowestVersion?: number | undefined;
   /**
-   * True if changes of its code must be declared. Otherwise a worker has yet to adopt it. False once that worker has held it:
-   * `held` and `tried` then no longer show the mode in which it ran.
+   * True if changes to the run's code must be declared. Otherwise a worker has yet to adopt it. False once
+   * that worker has held it: `held` and `tried` then no longer show the mode in which it ran.
    */
   readonly isDeclared?: boolean | undefined;
   /** The places of the steps that count as `added: true`, because the run had begun these additions before it was adopted. */
   readonly additions?: readonly string[] | undefined;
-  /** How often it has continued as new. */
+  /** How many times the run has continued as new. */
   readonly round?: number | undefined;
   readonly parent?: Parent | undefined;
   readonly result?: unknown;
@@ -248,9 +275,12 @@ export interface Head extends Routing {
   readonly failedJob?: number | undefined;
   /** A retry repeats the steps that have failed or timed out, from this `order` on. */
   readonly retryFrom?: number | undefined;
-  /** It also repeats those with these names. */
+  /** A retry also repeats the failed steps with these names. */
   readonly retrySteps?: readonly string[] | undefined;
-  /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
+  /**
+   * Set if a retry would repeat no step: the hash of the code that has failed, and the failed steps that it
+   * has continued past.
+   */
   readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
   readonly held?: Held | undefined;
   /** The last attempt that has led to a hold, the `identity` of its code, and how many there have been at that step. */
@@ -262,25 +292,31 @@ export interface Head extends Routing {
         readonly count: number;
       }
     | undefined;
-  /** An operator has let it go on. */
+  /** An operator has resumed the run. */
   readonly isResumed?: true | undefined;
-  /** With `isResumed`: a worker whose code parts from the journal at this step waives the records that it does not come to. */
+  /**
+   * With `isResumed`: a worker whose code diverges from the journal at this step waives the records that it
+   * does not reach.
+   */
   readonly resumedAt?: string | undefined;
   /** An operator has let this older version of the code continue the run. Cleared when another version works on it. */
   readonly acceptedVersion?: number | undefined;
-  /** An operator has let its undoing go on. */
+  /** An operator has resumed the run while it was undoing its steps. */
   readonly isUndoResumed?: true | undefined;
-  /** Code with `undoOnCancel` has worked on it. */
+  /** Code with `undoOnCancel` has worked on the run. */
   readonly canUndo?: true | undefined;
-  /** It has been cancelled, and is `running` until it has undone its steps. */
+  /** The run has been cancelled, and stays `running` until it has undone its steps. */
   readonly isCancelling?: true | undefined;
   /** The results from this order on belong to the undoing. */
   readonly undoFrom?: number | undefined;
-  /** Tells a lost input from `undefined`. */
+  /** Distinguishes a lost input from `undefined`. */
   readonly hasInput?: true | undefined;
-  /** Parts of it are gone, as `error` says. It never goes on, and its parent hears only of a cancellation. */
+  /**
+   * Parts of the run are lost, as `error` says. It never continues, and its parent is told only if it is
+   * cancelled.
+   */
   readonly isLost?: true | undefined;
-  /** Its keys are being deleted, in several commands. */
+  /** The run's keys are being deleted, in several commands. */
   readonly isRemoved?: true | undefined;
 }
 
@@ -301,17 +337,20 @@ export interface Listed extends Routing {
 
 export interface StepRecord {
   readonly state: StepInfo['state'];
-  /** Once it has ended: results are handed to the code in this order, so a race has the same winner in each replay. */
+  /**
+   * Set once the step has ended. Results are handed to the code in this order, so a race has the same winner
+   * in each replay.
+   */
   readonly order?: number | undefined;
-  /** The order of the last result that the code had got when it began the step; 0 for none. */
+  /** The order of the last result that the code had received when it began the step; 0 for none. */
   readonly after?: number | undefined;
-  /** If it may have been added by a deployment: the highest order that the journal had then. */
+  /** Set if a deployment may have added the step: the highest order in the journal at that time. */
   readonly since?: number | undefined;
-  /** Only read: the record was written in a mode that inferred added steps. */
+  /** No longer written. Present if the record comes from a mode that inferred added steps. */
   readonly stamp?: string | undefined;
   /** Set if the code had no step or child under way when this wait began. */
   readonly isAlone?: true | undefined;
-  /** Its name in the code, if `formerly` has kept it at the place of another. */
+  /** The step's name in the code, if `formerly` has kept it at the place of its old name. */
   readonly renamed?: string | undefined;
   readonly startedMs: number;
   readonly endedMs?: number | undefined;
@@ -319,32 +358,38 @@ export interface StepRecord {
   readonly untilMs?: number | undefined;
   /** The attempts that count, or how many children the step has started. Absent: one. */
   readonly tries?: number | undefined;
-  /** Those of them that a bug has ended. They lead to a hold, but not to a failure. */
+  /** How many of those attempts ended in a bug. They lead to a hold, but not to a failure. */
   readonly bugs?: number | undefined;
   /** The attempts that a lost lock or the time limit of a transaction has ended. */
   readonly lapses?: number | undefined;
   /** The attempts that did not count. Each makes the next pause longer. */
   readonly postponed?: number | undefined;
-  /** With `maxRuns`: how often its function was started. It is stored before each start, so it is never too low. */
+  /**
+   * With `maxRuns`: how often the step's function was started. It is stored before each start, so it is never
+   * too low.
+   */
   readonly runs?: number | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
-  /** Its last attempt has thrown what JavaScript throws at a bug. */
+  /** The step's last attempt threw an error that indicates a bug, such as a `TypeError`. */
   readonly isBug?: true | undefined;
   readonly isTransaction?: true | undefined;
-  /** The events that it waits for, and the one that it got. */
+  /** The events that the step waits for, and the one that it received. */
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: StepInfo['child'] | undefined;
   /** The earlier name of a wait that has taken over from another, or of a step whose key has that name. */
   readonly formerly?: string | undefined;
-  /** An operator or an adoption has accepted that the code does not come to this step. */
+  /** An operator or an adoption has accepted that the code does not reach this step. */
   readonly isWaived?: true | undefined;
-  /** Only read: the run has continued with code that does not come to this step. */
+  /** No longer written. The run has continued with code that does not reach this step. */
   readonly isSkipped?: true | undefined;
-  /** Only read, of a race: the run has continued with code whose losers no longer come as far as they had. */
+  /**
+   * No longer written. For a race: the run has continued with code whose losing branches stop earlier than
+   * they did.
+   */
   readonly isReported?: true | undefined;
-  /** Of a race: the branch that has won, and the places that the others have used. */
+  /** For a race: the winning branch, and the places that the other branches have used. */
   readonly winner?: string | undefined;
   readonly lost?: readonly string[] | undefined;
 }
@@ -361,22 +406,28 @@ export function awaitsChild({ child, order }: StepRecord): boolean {
   return child !== undefined && order === undefined;
 }
 
-/** An event, or news for the step at a place: the end of its child, or the order to make its next attempt now. */
+/**
+ * An event, or a notice for the step at a place: that its child has ended, or that it must make its next
+ * attempt now.
+ */
 export interface Message {
   readonly event?: string | undefined;
   readonly place?: string | undefined;
   readonly sentMs: number;
   /** The event's schema has accepted the value. */
   readonly isChecked?: true | undefined;
-  /** A wait had taken it when the run continued as new, and no code had read it. */
+  /** A wait had taken the event when the run continued as new, but no code had read it. */
   readonly isCarried?: true | undefined;
-  /** By this its sender finds it: its idempotency key, or a random one if the sender waits until it is received. */
+  /**
+   * Lets the sender find the event: its idempotency key, or a random ID if the sender waits until it is
+   * received.
+   */
   readonly receipt?: string | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
 }
 
-/** Orders messages by their arrival. One that is stored for the second time is older than all that had stayed in the inbox. */
+/** Orders messages by their arrival. A carried event sorts before all messages that stayed in the inbox. */
 export function byArrival(a: Stored, b: Stored): number {
   const rank = ({ revision, value }: Stored): number => (value.isCarried === true ? -revision : revision);
   return rank(a) - rank(b) || (a.key < b.key ? -1 : 1);
@@ -402,7 +453,7 @@ export interface RunProgress {
   readonly running: readonly { readonly name: string; readonly startedMs: number; readonly tries: number }[];
 }
 
-/** The value of a job in the other queue. */
+/** The value of a job in the upkeep queue. */
 export type UpkeepJob =
   /** Tells the parent of a run that has ended, and cancels its children. */
   | { readonly task: 'close'; readonly run: string }
@@ -413,13 +464,13 @@ export type UpkeepJob =
       readonly input?: unknown;
       readonly isChecked?: true | undefined;
     }
-  /** Calls `onFailed`. It has all that this gets, because the run may be retried or removed before. */
+  /** Calls `onFailed`. The job carries the whole argument, because the run may be retried or removed first. */
   | { readonly task: 'report'; readonly run: string; readonly info: RunInfo }
-  /** Gives a run that has been restored the ends of its children, and reports those that are gone. */
+  /** Delivers the outcomes of its children to a restored run, and reports the children that are gone. */
   | { readonly task: 'rejoin'; readonly run: string }
   /** Gives a job to each run that has lost its own, and looks for lost data. `after` is a key of the lists, or of `TAKEN`. */
   | { readonly task: 'mend'; readonly after?: string | undefined }
-  /** Looks for what one run has lost. */
+  /** Checks one run for lost data. */
   | { readonly task: 'check'; readonly run: string }
   /** Wakes the runs for which new code does not wait as the old code did. */
   | { readonly task: 'wake'; readonly after?: string | undefined };

@@ -3,12 +3,15 @@ import { shown } from '../../util/check-options.ts';
 
 /** For the names of workflows, steps, events and schedules, for ids, and for the keys of events. Two of them fit a map's key. */
 export const MAX_NAME_BYTES = 200;
-/** For an input, and for the result of a step or a run. */
+/** The maximum size of an input, and of the result of a step or a run. */
 export const MAX_VALUE_BYTES: number = 1 << 20;
 export const MAX_EVENT_BYTES: number = 64 << 10;
-/** Events that a run has not received yet. */
+/** The maximum number of events that a run has not received yet. */
 export const MAX_PENDING_EVENTS = 10_000;
-/** Further room for events that the run waits for. Without them, it would never come to receive the others. */
+/**
+ * Further room for events that the run waits for. Without them, it could never continue and receive the
+ * others.
+ */
 export const AWAITED_EVENTS_RESERVE = 1000;
 /** A worker holds the journal of a run in memory. Sleeps, waits and children count as steps. */
 export const MAX_RUN_STEPS = 25_000;
@@ -30,7 +33,7 @@ export function checkName(what: string, given: unknown): asserts given is string
   throw badArgument(new TypeError(`${what} must be ${form}, not ${shown(given)}`));
 }
 
-/** With a slash, it could name the second queue of another workflow. */
+/** Refuses a slash, with which the name could refer to the upkeep queue of another workflow. */
 export function checkWorkflowName(given: unknown): asserts given is string {
   checkName('the name of a workflow', given);
   if (given.includes('/'))
@@ -46,7 +49,7 @@ export function checkSize(what: string, { length }: Uint8Array, maxBytes: number
   );
 }
 
-/** The ids of its runs have a colon and a date after it. */
+/** Limits the name to half the usual length, because the ids of its runs append a colon and a date. */
 export function checkScheduleName(given: unknown): asserts given is string {
   checkName('the name of a schedule', given);
   if (Buffer.byteLength(given) > MAX_NAME_BYTES / 2)

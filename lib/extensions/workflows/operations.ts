@@ -66,7 +66,7 @@ function holdOf({ held }: Result): string | undefined {
   return held === undefined ? undefined : `held: ${(held as Result)['reason'] as string}`;
 }
 
-/** None of these has a number: each is carried out with requests to maps, queues and transactions. */
+/** These operations have no numbers, because each is executed with requests to maps, queues and transactions. */
 export const Workflows: Operations<
   | 'workflows'
   | 'start'

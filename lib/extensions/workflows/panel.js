@@ -33,7 +33,7 @@ const STATES = /** @type {const} */ ([
   ['done', 'Done'],
   ['cancelled', 'Cancelled'],
 ]);
-/** The changes of a run that cannot be undone, by the end of their path. */
+/** The irreversible actions on a run, keyed by the last segment of their path. */
 const DECISIONS = {
   resume: {
     verb: 'Resume',
@@ -57,7 +57,7 @@ const DECISIONS = {
 };
 const RUNS = 20;
 const STEPS = 100;
-/** A value up to this length stays on one line, and one ten times as long is unfolded. */
+/** A value up to this length stays on one line, and one up to ten times as long starts expanded. */
 const SHORT = 60;
 
 /**

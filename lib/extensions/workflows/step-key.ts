@@ -1,18 +1,21 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { parsePlace } from './layout.ts';
 
-/* Other systems store the keys of steps, so nothing here may ever change. */
+/* Other systems store the keys of steps, so the way they are derived here must never change. */
 
 /** The longest idempotency key that payment services take. */
 const MAX_KEY_LENGTH = 255;
-/** In hexadecimal digits. It only has to differ among runs with the same workflow and id. */
+/** The length in hexadecimal digits. A nonce only has to differ among runs with the same workflow and id. */
 const NONCE_LENGTH = 12;
 
 export function randomNonce(): string {
   return randomUUID().slice(-NONCE_LENGTH);
 }
 
-/** For a start that a restore makes happen again, such as that of a child. Its steps must get the keys that they had. */
+/**
+ * Derives the nonce for a start that a restore can repeat, such as that of a child, so that its steps get the
+ * same keys again.
+ */
 export function derivedNonce(...parts: readonly (string | number)[]): string {
   return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, NONCE_LENGTH);
 }

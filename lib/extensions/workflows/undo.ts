@@ -67,7 +67,7 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
     },
     async *steps(options) {
       yield* workflowCopy('map', name)!.steps(stash, name, options);
-      // The deletion has cancelled the run's jobs, and this lets a worker add them again.
+      // The deletion has cancelled the run's jobs, so this job makes a worker add them again.
       const value = encodeValue({ task: 'mend' } satisfies UpkeepJob);
       yield { body: encoded(Queues.push, { name: upkeepName(workflow), value }), items: 0, isLast: true };
       options.onNote('if a parent run was notified of the deletion, that notification is not undone');

@@ -9,10 +9,12 @@ import type { Step } from './steps.ts';
 const MAX_TARGETS = 32;
 
 /**
- * Who has committed a transaction, and roughly what it was about. The cluster remembers it with the idempotency key and
- * returns it to each repeat, which can then tell that it is one, and sometimes that it is another transaction.
+ * Identifies the call that committed a transaction, and roughly what it was about. The cluster remembers it
+ * with the idempotency key and returns it to each retry, which can then tell that it is a retry, and
+ * sometimes that the key was reused.
  *
- * Its bytes cannot decide that: a function may use clocks and random numbers, and find other data than the first time.
+ * Comparing the commit's bytes would not work: a function may use clocks and random numbers, and find other
+ * data than the first time.
  */
 export type Origin = readonly [
   nonce: number,

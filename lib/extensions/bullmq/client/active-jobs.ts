@@ -2,10 +2,13 @@ import type { PartCalls } from '../../../client/part-calls.ts';
 import { AWAITED_MS, type ClosableWorker, Shutdown } from '../../../client/shutdown.ts';
 import { systemRuntime } from '../../../util/runtime.ts';
 
-/** A handler can move its job through another queue object, of which this one hears nothing. */
+/**
+ * Bounds `#running`, because a handler can move its job through another queue object without this one
+ * noticing.
+ */
 const MAX_JOBS = 100_000;
 
-/** Gives a job back. Never rejects. `isUnseen`: BullMQ has not got it. */
+/** Gives a job back. Never rejects. `isUnseen`: BullMQ never received the job. */
 type GiveBack = (id: string, token: string, isUnseen: boolean) => Promise<unknown>;
 
 /**

@@ -87,7 +87,7 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
     return accepted(ids[0]!, 'addJob', parent);
   }
 
-  /** As with Redis, each job is added by itself. If one is refused, the others are added anyway. */
+  /** As with Redis, each job is added independently. If one is refused, the others are added anyway. */
   async addJobs(
     entries: { job: JobJson; jobId: string; parentKeyOpts?: ParentKeyOpts }[],
     onJobAdded?: (index: number, id: string) => void,
@@ -131,10 +131,10 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
     for (const [number, piece] of pieces.entries())
       if (!(await this.send('stageFlow', flowId, number, piece))) return this.#addInPieces(jobs);
     let added = await this.send('addStagedFlow', flowId, Date.now());
-    // The pieces were dropped during an outage.
+    // The pieces were dropped during an outage, so start again.
     if (added === null) return this.#addInPieces(jobs);
-    // From here on, the cluster goes on by itself if this program is slow or cut off. So the flow counts as added, and those
-    // jobs have the ids that BullMQ has given them.
+    // From here on, the cluster continues automatically if this program is slow or disconnected. So the flow
+    // counts as added, and the remaining jobs have the IDs that BullMQ gave them.
     const ids = pieces.map(([piece]): (string | number)[] => piece.map(([, [id]]) => id ?? ''));
     while (added !== null) {
       ids[added[0]] = added[1];
@@ -149,7 +149,7 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
 
   /** Resolves when the descendants of removed jobs are gone too, or the ancestors of purged ones. */
   async #swept(query: 'isSweeping' | 'isPurging' = 'isSweeping'): Promise<void> {
-    // The removal is done whether or not this hears of its end, so no error may say otherwise.
+    // The removal succeeds whether or not this poll sees its end, so errors are ignored.
     while (await this.ask(query).catch(() => false)) await pause(systemRuntime, SWEEP_POLL_MS);
   }
 

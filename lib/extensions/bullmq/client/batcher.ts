@@ -10,7 +10,7 @@ const MAX_CALLS = 64;
 const MAX_CALL_SIZE = 8192;
 /** What a list or an object counts besides its texts. A list of many jobs is large, whatever they are. */
 const OBJECT_SIZE = 128;
-/** After these, nothing of a batch has run, and its calls may fare differently one by one. */
+/** After these errors, no call of the batch has run, and some calls may succeed if they are sent separately. */
 const OF_SOME_CALLS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'BAD_COMMAND',
   'DATA_LOST',
@@ -118,7 +118,8 @@ export class Batcher {
 function isOfSome(calls: readonly Waiting[], error: unknown): boolean {
   if (!CordwoodError.is(error) || error.outcome === 'unknown') return false;
   if (error.code !== 'BUSY') return OF_SOME_CALLS.has(error.code);
-  // The next job may be damaged. Otherwise the time limit is over or the client is full, and the calls would follow later ones.
+  // `BUSY` may mean that the next job is damaged. Otherwise it means a timeout or a full client, and resent
+  // calls would run after later ones.
   return calls.some(({ name, inputs }) => TAKES_NEXT.has(name) && inputs.at(-1) !== null);
 }
 

@@ -288,7 +288,7 @@ export class BullConnection {
 }
 
 function callOn<T>(client: Client, kind: 'send' | 'ask', call: unknown, options: QueryOptions): Promise<T> {
-  // Such a machine would take the call for one of its own.
+  // A machine without the part would mistake the call for one of its own commands.
   return client.whyNot('bullmq') === null ? client[kind]<T>(call, options) : Promise.reject(noPart());
 }
 

@@ -53,7 +53,7 @@ export class JobWatch {
     this.#waiters.delete(waiter);
   }
 
-  /** Asks the cluster anew, because a worker that stops may have been woken for a job that it will not take. */
+  /** Restarts the query, because a worker that stops may have been woken for a job that it will not take. */
   restart(): void {
     this.#asking?.abort();
     this.#asking = null;

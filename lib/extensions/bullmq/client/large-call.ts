@@ -39,7 +39,7 @@ export async function sendInPieces(
     );
     const ran = await send('runStaged', [callId, count]);
     if (ran !== null) return (ran as [unknown])[0];
-    // If none was refused, they were dropped during an outage.
+    // If no piece was refused, the pieces were dropped during an outage, so send them again.
     for (const piece of await pieces) if (piece.status === 'rejected') throw piece.reason;
   }
 }

@@ -55,7 +55,10 @@ export class Presence {
     if (last !== null && isListed !== null) this.#renewAtMs = systemRuntime.now() + forMs / 2;
   }
 
-  /** The list only informs, and a client that may only read is refused. Other calls report what is wrong. */
+  /**
+   * Ignores errors: the list is only informational, a read-only client is always refused, and other calls
+   * report real failures.
+   */
   #announce(forMs: number, options: CallOptions): Promise<EventId | null> {
     return this.#connection
       .send('announce', this.#queue, [this.#id, this.#about, forMs], options)

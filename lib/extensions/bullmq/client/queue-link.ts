@@ -211,7 +211,7 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
   }
 
   async reconnectBlocking(): Promise<void> {
-    // Each wait asks anew, so there is nothing to restore.
+    // Each wait sends a new request, so there is nothing to restore.
   }
 
   /** `$` means the events since `setName`. BullMQ repeats it until there are some, and none may be lost in between. */

@@ -94,7 +94,7 @@ export class WorkerCalls extends QueueReads {
   readonly #active: ActiveJobs | undefined;
   /** The jobs that have succeeded, and whose reports were given up. */
   readonly #unrecorded = new Set<string>();
-  /** Whether the last wait for a job has ended without a call, and when the last take said that one is due. */
+  /** Whether the last wait for a job timed out, and when the last take said that the next delayed job is due. */
   #hasWaitedInVain = false;
   #dueMs = 0;
   #hasCheckedStalled = false;
@@ -139,8 +139,8 @@ export class WorkerCalls extends QueueReads {
   }
 
   /**
-   * The other replicas may have gone, and start again only when this one has. So a stopped worker does not wait for a majority
-   * forever. It does outlast an ordinary outage, or a finished job would run again.
+   * A stopped worker eventually gives up waiting for a quorum, because the other replicas may have stopped
+   * and restart only after this one. It still outlasts an ordinary outage, or a finished job would run again.
    */
   override onOutage(error: CordwoodError): void {
     super.onOutage(error);
@@ -311,7 +311,7 @@ export class WorkerCalls extends QueueReads {
       Date.now(),
       childKey,
     ]);
-    // The handler goes on.
+    // The handler continues.
     if (code === 0) {
       if (isLoopToken(token)) this.#active?.keep(toText(jobId), token);
       return false;
@@ -504,7 +504,7 @@ export class WorkerCalls extends QueueReads {
     }
   }
 
-  /** Repeats a worker's command for as long as it fails for a reason that passes, above all a full memory. */
+  /** Retries a worker's command while it fails with a transient error, above all `MEMORY_FULL`. */
   async #repeat<Name extends keyof Commands>(
     name: Name,
     inputs: Inputs<Name>,
@@ -546,7 +546,10 @@ function mayBeOfNext<Name extends keyof Commands>(name: Name, inputs: Inputs<Nam
   return isOfDamage && TAKES_NEXT.has(name) && (inputs() as unknown[]).at(-1) !== null;
 }
 
-/** After any other failure of a read, the write that it might have saved reports what is wrong. */
+/**
+ * Rethrows only a closed connection. After any other failed read, the caller sends its write, which reports
+ * the error.
+ */
 function unlessClosed(error: unknown): null {
   if (isClosed(error)) throw error;
   return null;

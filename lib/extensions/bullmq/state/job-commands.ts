@@ -22,7 +22,7 @@ import { slotKey, type Store } from './store.ts';
  * repeats the command for further pages. Under rules 1 these inputs mean nothing, and one command does all.
  */
 
-/** Adds jobs, each by itself. Returns their ids. */
+/** Adds jobs independently of each other. Returns their IDs. */
 export function add(store: Store, queue: QueueRecord, jobs: readonly NewJob[]): (string | Refusal)[] {
   return jobs.map((job) => addOne(store, queue, job, true));
 }

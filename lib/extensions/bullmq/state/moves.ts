@@ -6,7 +6,10 @@ import { Lease, slotKey, type Store, sweepPrefix } from './store.ts';
 
 /** Most delayed jobs that one command moves when they are due. */
 const MAX_PROMOTED = 1000;
-/** When a worker asks again whose next job is about to be removed, and how far up the cause of that is looked for. */
+/**
+ * How long a worker waits if its next job is about to be removed, and how many ancestors are checked to
+ * detect that.
+ */
 const SWEEP_PAUSE_MS = 100;
 const MAX_ANCESTORS = 100;
 

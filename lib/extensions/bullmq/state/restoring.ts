@@ -9,9 +9,9 @@ import type { Store } from './store.ts';
 /* Every export is a command for the restore of one queue, whose flows may have jobs in others that have moved on. */
 
 /**
- * Removes a page of jobs. Unlike `obliterate`, it spares no parent and releases none, because the children are about to come
- * back. Returns those for which a job of another queue waits, and whether more may be left. A paused queue still accepts
- * jobs, so a caller that went on until it found none might never end.
+ * Removes a page of jobs. Unlike `obliterate`, it spares no parent and releases none, because the children
+ * are about to be restored. Returns those for which a job of another queue waits, and whether more may be
+ * left. A paused queue still accepts jobs, so a caller that continued until it found none might never end.
  */
 export function evictJobs(
   store: Store,
@@ -45,14 +45,14 @@ export function restoreChildren(
   wasWaiting: boolean,
 ): void {
   const job = store.job(queue, id);
-  // One that has begun without them could not complete any more.
+  // Leave a parent alone that has started without its children, because it could no longer complete.
   if (job === undefined || (wasWaiting && job.state !== List.waitingChildren && job.state !== List.wait))
     return;
   const unknown = children.filter(
     ([, key]) => !Object.values(Standing).some((standing) => isLinked(store, job, standing, text(key))),
   );
   importChildren(store, queue, id, unknown);
-  // It was the removal of its children that released it.
+  // The removal of its children had released the parent, so it must wait for them again.
   if (
     wasWaiting &&
     job.state === List.wait &&

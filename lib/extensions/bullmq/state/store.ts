@@ -54,7 +54,7 @@ export interface Tables {
   readonly settings: Collection<readonly (readonly [name: string, value: string])[]>;
   /** job, or its `numberedKey` */
   readonly jobs: ByteCollection<JobRow>;
-  /** the same */
+  /** keyed like `jobs` */
   readonly contents: ByteCollection<JobContent>;
   /** list queue · place: the id of a job or scheduler */
   readonly lists: ByteCollection<string>;
@@ -75,7 +75,7 @@ export interface Tables {
    * a piece of a large flow or call
    */
   readonly successors: Collection<NewJob | FlowPiece | Uint8Array>;
-  /** kind queue · name: a text that may end by itself, at `endMs` unless that is 0 */
+  /** kind queue · name: a text that may expire automatically, at `endMs` unless that is 0 */
   readonly leases: Collection<readonly [text: string, endMs: number]>;
   /** endMs lease */
   readonly leaseEnds: ByteCollection<true>;
@@ -146,7 +146,10 @@ export class Store {
   /** The jobs whose keys begin with the name of the first queue, by the rest of the key; and the others, by key. */
   readonly #jobs = new Map<string, JobRecord>();
   #otherJobs: Map<string, JobRecord> | null = null;
-  /** Their contents are deleted last, which does not read them. So a lost one keeps no other job from ending. */
+  /**
+   * The erased jobs. Their contents are deleted last, without being read, so that a lost content keeps no
+   * other job from ending.
+   */
   #erased: JobRecord[] | null = null;
 
   constructor(tables: Tables, { timeMs, revision = 0 }: ApplyMeta, rules: number, idFloor = 0) {
@@ -318,8 +321,9 @@ export class Store {
   }
 
   /**
-   * Returns the token of a job's lock; null if it has none, or the lock has ended. Workers cannot extend their locks while
-   * there is no leader, so each lock lasts anew from when a leader begins. Otherwise their jobs would run twice.
+   * Returns the token of a job's lock; null if it has none, or the lock has ended. Workers cannot extend
+   * their locks while there is no leader, so each lock's duration restarts when a new leader takes over.
+   * Otherwise their jobs would run twice.
    */
   holder(job: JobRecord): string | null {
     if (job.token === null || this.nowMs < job.lockEndMs) return job.token;

@@ -7,7 +7,7 @@ import { numberAt, type QueueRecord, SORTABLE_LENGTH } from './records.ts';
 import { activeJobs, sweepShelf } from './removal.ts';
 import { firstOf, Lease, MAX_EVENT_SIZE, sizeOfRun, type Store, type Sweep, type Tables } from './store.ts';
 
-/* What the part does by itself, when a lease ends or a leader begins. */
+/* What the part does automatically, when a lease ends or a leader begins. */
 
 /** Most leases that one tick ends. */
 const MAX_ENDED = 5000;
@@ -52,7 +52,10 @@ function endLease(store: Store, key: string): void {
     store.endLease(key);
 }
 
-/** Trims events that are older than `graceMs` until they have `maxSize`. Returns when to go on; 0 if that is reached. */
+/**
+ * Trims events that are older than `graceMs` until they have `maxSize`. Returns when to continue; 0 if that
+ * is reached.
+ */
 export function shrinkEvents(store: Store, queue: QueueRecord, maxSize: number, graceMs: number): number {
   const prefix = `${queue.name}\0`;
   let size = queue.eventSize;

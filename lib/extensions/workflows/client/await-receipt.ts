@@ -26,11 +26,11 @@ export async function awaitReceipt(
     if (head === undefined || head.nonce !== (nonce ??= head.nonce)) throw noRun(store.workflow, id);
     return { head, revision };
   };
-  /** Resolves to true if the event is taken, and to false if the run must be read again. */
+  /** Resolves to true if the run has received the event, and to false if the run must be read again. */
   const follow = async (key: string, from: number): Promise<boolean> => {
     for (let position = from; ;) {
       const news = await store.changes(keys.range, position, WAIT_MS, signal);
-      // A node that is cut off has no news either.
+      // Read the run again after an empty response, because a node that is cut off reports no changes either.
       if (news === null || news.changes.length === 0) return false;
       const first = news.changes.find((change) => change.key === key || change.key === keys.head);
       if (first !== undefined) return first.key === key && first.value === undefined;
@@ -43,7 +43,7 @@ export async function awaitReceipt(
       const { entries } = await store.range<Message>(keys.inbox, { signal });
       const event = entries.find(({ value }) => value.receipt === receipt);
       if (event === undefined) {
-        // The removal of a run empties its inbox, too.
+        // Check that the run still exists, because removing a run also empties its inbox.
         await readHead();
         return;
       }

@@ -45,7 +45,7 @@ export function checkStart({ id, group }: RunStartOptions): void {
   if (group !== undefined) checkName('the name of a group', group);
 }
 
-/** What a program has said about a workflow. */
+/** The code and options that a program has given for a workflow. */
 export class Definition {
   readonly name: string;
   readonly code: ((run: object, input: unknown) => unknown) | undefined;
@@ -85,7 +85,7 @@ export class Definition {
       new Map(Object.entries(events).map(([event, one]) => [event, asSchema(one, `events.${event}`)]));
   }
 
-  /** Returns that of a handle, or one without schemas for a name. */
+  /** Returns the definition of a workflow handle, or a definition without schemas for a name. */
   static of(workflow: unknown): Definition {
     if (typeof workflow === 'string') return new Definition(workflow);
     const { definition } = Object(workflow) as { definition?: unknown };
@@ -95,12 +95,18 @@ export class Definition {
     );
   }
 
-  /** The version of the runs that this handle starts. Without the code or the option, it does not know one. */
+  /**
+   * The version of the runs that this handle starts. Undefined if the handle has neither the code nor the
+   * `version` option.
+   */
   get startVersion(): number | undefined {
     return this.code === undefined && this.version === 0 ? undefined : this.version;
   }
 
-  /** Tells this code from that of other deployments. The hash is stored, so other words would look like a deployment. */
+  /**
+   * Identifies this code among deployments. The hash is stored, so changing the hashed text would look like a
+   * deployment.
+   */
   get hash(): string {
     return (this.#hash ??= createHash('sha256')
       .update(`${this.version} ${String(this.code)}`)
@@ -123,7 +129,10 @@ export class Definition {
     );
   }
 
-  /** For an event that was received by code which may have declared others. */
+  /**
+   * Like `eventSchema`, but accepts any name, because the code that received the event may have declared
+   * other events.
+   */
   schemaOfReceived(event: string): StandardSchema | undefined {
     return this.#events?.get(event);
   }

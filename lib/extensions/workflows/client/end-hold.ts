@@ -75,7 +75,10 @@ export async function endAllHolds(
   return first?.count ?? count;
 }
 
-/** Stores under the idempotency key which holds are meant. A repeat finishes those, and leaves later ones alone. */
+/**
+ * Stores under the idempotency key which holds the request covers. A retry finishes those, and leaves later
+ * holds alone.
+ */
 async function firstRequest(
   store: RunStore,
   call: TransactionOptions,

@@ -15,7 +15,7 @@ export interface InboxReads {
   page<Value>(prefix: string, after: string | undefined, limit: number): Promise<Listing<Value>>;
 }
 
-/** Whether an inbox with `count` messages takes this event. */
+/** Whether an inbox with `count` messages has room for this event. */
 export async function hasRoomFor(
   event: string,
   count: number,
@@ -25,13 +25,17 @@ export async function hasRoomFor(
 ): Promise<boolean> {
   if (count < MAX_PENDING_EVENTS) return true;
   if (count >= MAX_PENDING_EVENTS + AWAITED_EVENTS_RESERVE) return false;
-  // A run that has such an event needs no other to go on. This keeps a flood from reading the journal for each refusal.
+  // A run that already has such an event can continue without another. This check keeps a flood of refused
+  // events from reading the journal each time.
   const sample = await reads.page<Message>(keys.inbox, undefined, SAMPLE_LENGTH);
   if (sample.entries.some(({ value }) => value.event === event)) return false;
   return isAwaited(event, reads, keys, head);
 }
 
-/** Whether a stored wait takes this event. In a cancelled run, only those of its undoing count. */
+/**
+ * Whether a stored wait accepts this event. In a cancelled run, only the waits of its `onCancel` handlers
+ * count.
+ */
 export async function isAwaited(
   event: string,
   reads: InboxReads,

@@ -14,7 +14,7 @@ import {
 } from '../layout.ts';
 import type { RunStore } from './run-store.ts';
 
-/* What a run leaves behind that has lost its head. One that was deleted leaves nothing. */
+/* Finds and cleans up the leftover data of a run that has lost its head. A deleted run leaves none. */
 
 const PAGE_LENGTH = 1000;
 
@@ -34,14 +34,18 @@ export async function failedJobOf(
   return (await jobsOf(store, store.name, id, query)).find(({ state }) => state === 'failed')?.id;
 }
 
-/** Takes a run without a head out of the lists, and gives it the head of one that is being removed. Resolves to that. */
+/**
+ * Removes a run without a head from the lists, and gives it a head that is marked as removed. Resolves to
+ * that head.
+ */
 export async function gatherRemains(
   store: RunStore,
   id: string,
   { signal, timeoutMs }: Pick<QueryOptions, 'signal' | 'timeoutMs'> = {},
 ): Promise<Head | undefined> {
   const limits = { signal, timeoutMs };
-  // The lists are sorted by time, so they must not be searched for each id that is unknown.
+  // Check this first: the lists are sorted by time, so searching them for every unknown id would be a full
+  // scan.
   if (!(await hasRemains(store, id, limits))) return undefined;
   const listed: string[] = [];
   for (let after: string | undefined, more = true; more;) {
@@ -81,7 +85,7 @@ async function hasKeys(store: RunStore, id: string, query: QueryOptions | undefi
   return pages.some(({ entries }) => entries.length > 0);
 }
 
-/** Without one that is taken, which may have been cancelled. */
+/** Returns a run's unfinished jobs. Omits a taken job, because it may have been cancelled. */
 async function jobsOf(
   { calls }: RunStore,
   queue: string,

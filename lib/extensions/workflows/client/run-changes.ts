@@ -46,7 +46,7 @@ export async function startRun(
     // The fingerprint was dropped with the response, so only the run itself shows that the key was not used for another.
     const { head } = await store
       .head(id, new RunKeys(id), { signal: call.signal, timeoutMs: call.timeoutMs })
-      // The error of a read would claim that nothing was applied.
+      // Ignore a failed read, whose error would wrongly say that nothing was applied.
       .catch(() => ({ head: undefined }));
     if (head === undefined) throw error;
     return { id, started: false };
@@ -72,7 +72,7 @@ async function startWithId(
       call,
     );
   } catch (error) {
-    // A repeat needs no room.
+    // A full cluster is no reason to fail yet, because the run may already exist, which needs no space.
     if (!hasCode(error, 'CONFLICT', 'MEMORY_FULL', 'DISK_FULL', 'LIMIT')) throw error;
     if (options.reuseId === true && hasCode(error, 'CONFLICT')) await removeEnded(store, id, call);
     return store.edit(
@@ -118,8 +118,9 @@ export async function tellParentNow(
 }
 
 /**
- * Resolves to false for a repeat. The run keeps the key, so a program may use it for other runs, too. With a `fingerprint`, it is
- * also the key of the command, as over HTTP, where a key serves one request.
+ * Resolves to false for a duplicate. The run stores the idempotency key, so a program may use the same key
+ * for other runs. With a `fingerprint`, it is also the key of the command, as over HTTP, where a key serves
+ * one request.
  */
 export function sendEvent(
   store: RunStore,
@@ -136,8 +137,9 @@ export function sendEvent(
 }
 
 /**
- * Lets a failed run go on. One that is running makes its next attempts now, and gets its job back if it has lost it.
- * Resolves to false if there was nothing of that to do. `steps` names further failed steps that get new attempts.
+ * Continues a failed run. A running run makes its next attempts now, and gets a new job if it has lost its
+ * own. Resolves to false if there was nothing to do. `steps` names further failed steps that get new
+ * attempts.
  */
 export async function retryRun(
   store: RunStore,
@@ -194,14 +196,15 @@ export async function cancelRun(
     store.edit(id, (edit) => edit.cancel(store.wallNow(), hasRoom, parent, force), call);
   try {
     const isCancelled = await cancel(true);
-    // What the caller cannot reach, as for lack of a role, is left to the workers.
+    // The workers cancel any descendants that the caller cannot, for example because it lacks a role.
     if (isCancelled && parent === undefined) await cancelNearest(store, id, call).catch(() => undefined);
     return isCancelled;
   } catch (error) {
     if (!isFull(error)) throw error;
   }
   if (!(await cancel(false))) return false;
-  // The children may be what fills the cluster. If they cannot be reached from here, the workers do it when there is room.
+  // Cancel the children now, because they may be what fills the cluster. If that fails, the workers do it
+  // when there is room.
   await store
     .head(id, new RunKeys(id))
     .then(({ head }) => (head?.state === 'cancelled' ? cancelChildren(store, id, head) : undefined))
@@ -209,15 +212,16 @@ export async function cancelRun(
   return true;
 }
 
-/** Cancels the children that a run has not heard from. */
+/** Cancels the children whose outcome the run has not received. */
 export async function cancelChildren(store: RunStore, id: string, head: Head): Promise<void> {
   for await (const children of openChildren(store, id, head))
     await Promise.all(children.map((child) => cancelRun(child.store, child.id, undefined, child.parent)));
 }
 
 /**
- * Tells the parent of a cancelled run, and cancels its nearest descendants. Its `close` job does that too, but only when its workflow has a worker,
- * and the workers of the children would go on with their steps until then. The number is limited to keep the call short.
+ * Tells the parent of a cancelled run, and cancels its nearest descendants. Its `close` job does that too,
+ * but only when its workflow has a worker, and the workers of the children would continue their steps until
+ * then. The number is limited to keep the call short.
  */
 async function cancelNearest(root: RunStore, rootId: string, call: TransactionOptions = {}): Promise<void> {
   const limits = { signal: call.signal, timeoutMs: call.timeoutMs };
@@ -232,7 +236,7 @@ async function cancelNearest(root: RunStore, rootId: string, call: TransactionOp
     if (store === root && head.parent !== undefined) await tellParentNow(store, id, limits);
     for await (const children of openChildren(store, id, head, limits)) {
       await Promise.all(children.slice(0, left).map(reach));
-      // A page of children that have all ended takes a read, too.
+      // Count at least one, because a page of children that have all ended also costs a read.
       left -= Math.max(children.length, 1);
       if (left <= 0) return;
     }
@@ -245,7 +249,7 @@ interface Child {
   readonly parent: Parent;
 }
 
-/** Yields the children that a run has not heard from, page by page. */
+/** Yields the children whose outcome the run has not received, page by page. */
 export async function* openChildren(
   store: RunStore,
   id: string,
@@ -306,7 +310,7 @@ export async function removeRun(
         require?.(edit);
         const { format, nonce, startedMs, round } = head;
         const isLost = head.state === 'cancelled' ? undefined : head.isLost;
-        // Without room for a message to the parent, the head is kept until that has been told.
+        // Without room for a message to the parent, the head is kept until the parent has been told.
         const isKept = !hasRoom && head.parent !== undefined;
         const rest: Head = isKept
           ? { ...head, state: head.state === 'running' ? 'cancelled' : head.state, isLost, isRemoved: true }
@@ -336,7 +340,8 @@ export async function removeRun(
     if (head?.isRemoved !== true || head.nonce !== marked.nonce) throw isGone;
   };
   try {
-    // A run that has lost data is deleted to be restored, and then needs its children.
+    // Do not cancel the children of a run that has lost data. It is deleted in order to be restored, and then
+    // needs them.
     if (marked.isLost !== true) await cancelChildren(store, id, marked);
     const keys = new RunKeys(id);
     for (const prefix of [keys.steps, keys.inbox, keys.marks, keys.seen])
@@ -350,7 +355,7 @@ export async function removeRun(
         edit.upkeep.cancel(upkeepKey(id));
       })
       .catch((error: unknown) => {
-        // The run cannot be seen any more, and a worker removes its head when there is room to tell its parent.
+        // The run is already invisible, and a worker removes its head when there is room to tell its parent.
         if (!isFull(error) || require !== undefined) throw error;
       });
   } catch (error) {

@@ -50,7 +50,10 @@ import type { RunInfo } from '../types.ts';
 import { hasRoomFor, type InboxReads, isAwaited } from './inbox-room.ts';
 
 const MAX_REASON_LENGTH = 200;
-/** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
+/**
+ * Limits `onFailed`, so that calls that hang do not occupy the slots that notify parents about their
+ * children.
+ */
 const REPORT_LIMIT_MS = 300_000;
 /** A run that waits without a timeout has a job too. Otherwise it could not be told from one that has lost its job. */
 const LONGEST_PARKING_MS = 365 * 86_400_000;
@@ -70,7 +73,10 @@ export type NewRun = Pick<Head, 'group' | 'priority' | 'version' | 'isChecked'> 
   readonly nonce?: string | undefined;
 };
 
-/** The events of one transaction have the same revision, so their keys must sort in the order of their `send`. */
+/**
+ * Numbers the events, so that their keys sort in send order. The events of one transaction all have the same
+ * revision.
+ */
 let sent = 0;
 
 /** The changes that one transaction makes to one run. Each keeps the head, the list and the jobs in step. */
@@ -118,7 +124,7 @@ export class RunEdit {
     this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.head, revision });
   }
 
-  /** The inbox must have so many messages, and none from after the revision. */
+  /** Requires that the inbox has `count` messages, and none newer than `revision`. */
   requireInbox(count: number, revision: number): void {
     this.#attempt.require(Maps.expectRange, {
       name: this.map.name,
@@ -133,7 +139,10 @@ export class RunEdit {
     this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.taken, revision: 0 });
   }
 
-  /** Also true for a run that has lost its head, which a worker then looks at. */
+  /**
+   * Whether the run's id is in use. Also true for a run that has lost its head, which a worker is then asked
+   * to check.
+   */
   async isTaken(): Promise<boolean> {
     const [head, startedMs] = await Promise.all([this.readAnyHead(), this.map.get(this.keys.taken)]);
     if (head === undefined && startedMs !== undefined)
@@ -141,7 +150,7 @@ export class RunEdit {
     return head !== undefined || startedMs !== undefined;
   }
 
-  /** Deletes the keys by which a run without a head would count as lost. */
+  /** Deletes the run's index keys, which would otherwise make it look lost once its head is gone. */
   unlist(head: Head): void {
     this.map.delete(listKey(this.#id, head));
     this.map.delete(this.keys.taken);
@@ -185,7 +194,7 @@ export class RunEdit {
       traceparent,
       parent,
       version,
-      // A program without the code cannot know which workers the run will get, so the first of them marks it.
+      // A program without the code cannot know which workers the run will get, so the first worker sets this.
       isDeclared: version === undefined ? undefined : true,
       hasInput: this.putInput(input),
     };
@@ -266,17 +275,20 @@ export class RunEdit {
     this.upkeep.push({ task, run: this.#id }, { key: upkeepKey(this.#id), debounce: true, delayMs });
   }
 
-  /** Lets a worker call `onFailed`. */
+  /** Adds a job that makes a worker call `onFailed`. */
   planReport(info: RunInfo): void {
     this.upkeep.push({ task: 'report', run: this.#id, info }, { timeLimitMs: REPORT_LIMIT_MS });
   }
 
-  /** Lets a worker look at the children that the run waits for. */
+  /** Adds a job that makes a worker check the children that the run waits for. */
   planRejoin(): void {
     this.upkeep.push({ task: 'rejoin', run: this.#id }, { key: rejoinKey(this.#id), debounce: true });
   }
 
-  /** Resolves to false for a repeat. `reads` looks at the inbox outside the transaction, so that senders do not conflict. */
+  /**
+   * Resolves to false for a duplicate. `reads` looks at the inbox outside the transaction, so that senders do
+   * not conflict.
+   */
   async send(message: Message, key: string | undefined, reads: InboxReads): Promise<boolean> {
     const { keys, map } = this;
     checkSize('the value of an event', encodeValue(message.value), MAX_EVENT_BYTES);
@@ -286,7 +298,7 @@ export class RunEdit {
       reads.count(keys.inbox),
     ]);
     if (head === undefined) throw noRun(this.#workflow, this.#id);
-    // Two sends of one transaction may have read side by side.
+    // Also check `#sentKeys`, because two sends in one transaction may have read concurrently.
     const earlier = seen ?? (key === undefined ? undefined : this.#sentKeys.get(key));
     if (earlier === message.event) return false;
     if (earlier !== undefined)
@@ -330,7 +342,7 @@ export class RunEdit {
     if (parent !== undefined && !isChildOf(head, parent)) return false;
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'done' || head.state === 'cancelled') return false;
-    // The code that undoes may not have come to an older run yet.
+    // A run that is older than the code with `undoOnCancel` may not be marked `canUndo` yet.
     const predatesUndo =
       code !== undefined && code.undoingHash === code.hash && head.startedMs <= code.sinceMs;
     if ((head.canUndo === true || predatesUndo) && head.isLost !== true && !isForced)
@@ -340,7 +352,8 @@ export class RunEdit {
     this.replaceHead(head, { ...head, state: 'cancelled', endedMs, failedJob: undefined });
     if (hasRoom) this.plan('close');
     else {
-      // The command must free as much as it adds, so the workers add that job when there is room.
+      // In a full cluster, the command must free as much as it adds, so the workers add the `close` job when
+      // there is room.
       if (head.state === 'failed') this.upkeep.cancel(upkeepKey(this.#id));
       if (code !== undefined && code.lacksJobs !== true) this.map.put(CODE_KEY, { ...code, lacksJobs: true });
     }
@@ -361,7 +374,7 @@ export class RunEdit {
     return true;
   }
 
-  /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
+  /** Marks a failed run as running again. The run needs a job: the caller has one, or calls `wake`. */
   reopen(head: Head, retrySteps?: readonly string[]): void {
     this.replaceHead(head, { ...head, ...REOPENED, retrySteps });
     this.upkeep.cancel(upkeepKey(this.#id));
@@ -419,7 +432,8 @@ export class RunEdit {
     if (head?.nonce !== parent.nonce || head.state === 'done' || head.state === 'cancelled') return;
     const step = record as StepRecord | undefined;
     if (step?.order !== undefined || step?.child?.id !== this.#id) return;
-    // Its parent would take that for a failure, and might refund what the child has shipped.
+    // Do not report a child that has lost data. Its parent would treat that as a failure, and might refund
+    // what the child has shipped.
     if (isLost === true && state !== 'cancelled') {
       edit.planRejoin();
       return;

@@ -26,12 +26,15 @@ import {
 import type { RunDetails, RunInfo, RunningStep, RunState, RunSummary, StepInfo } from '../types.ts';
 import type { Entry, RunStore } from './run-store.ts';
 
-/* What the handle, HTTP and the commands show of runs. */
+/* The reads of runs that the handle, HTTP and the commands share. */
 
-/** A node keeps a query that was aborted until its wait is over. */
+/** Limits each wait, because a node keeps an aborted query until its wait is over. */
 const WAIT_MS = 20_000;
 const PAUSE_MS = 100;
-/** A worker's idea of the cluster's time may lag by so much. An earlier worker has shown only steps that are older. */
+/**
+ * How far a worker's estimate of the cluster's time may lag. Steps that began even earlier were reported by a
+ * previous worker.
+ */
 const CLOCK_SLACK_MS = 400;
 
 export async function getRun(
@@ -83,7 +86,10 @@ export async function inspectRun(
   };
 }
 
-/** Resolves to the attempts that the worker of a run has shown. A caller who cannot read the queue sees none. */
+/**
+ * Resolves to the running attempts that a run's worker has reported. A caller who cannot read the queue sees
+ * none.
+ */
 export async function runningSteps(
   store: RunStore,
   id: string,
@@ -97,7 +103,7 @@ export async function runningSteps(
       if (state !== 'taken') continue;
       const { worker, startedMs: takenMs = 0, durationMs } = attempts.at(-1) ?? {};
       const nowMs = durationMs === undefined ? store.wallNow() : takenMs + durationMs;
-      // The progress may be that of a worker that has died.
+      // Skip steps from before this take, because that progress may come from a worker that has died.
       return ((progress as RunProgress | undefined)?.running ?? [])
         .filter(({ startedMs }) => startedMs >= takenMs - CLOCK_SLACK_MS)
         .map((step) => ({ ...step, ageMs: Math.max(0, nowMs - step.startedMs), ...givenOf({ worker }) }));
@@ -160,7 +166,8 @@ export async function listRuns(
       );
       return page.entries.map(({ key, value: { startedMs, endedMs, group, reason, held } }, i) => ({
         cursor: Buffer.from(key.slice(prefix.length)),
-        // What follows it in its own list is not known, so nothing of the other lists may follow it.
+        // The page must end here: the next entry of this list is unknown, and might sort before those of the
+        // other lists.
         isLast: page.more && i === page.entries.length - 1,
         run: { id: idInList(key), state: one, startedMs, ...givenOf({ endedMs, group, reason, held }) },
       }));
@@ -176,7 +183,7 @@ export async function listRuns(
   };
 }
 
-/** Like `listRuns`, for those that are held, by their ids. */
+/** Like `listRuns`, but lists the held runs, ordered by id. */
 export async function listHeld(
   store: RunStore,
   { after, limit }: { after?: string | undefined; limit: number },
@@ -224,9 +231,10 @@ export async function awaitEnd(
         signal,
       );
       position = news?.position ?? null;
-      // With no time to keep it, the run's end may be followed by its removal.
+      // Stop at the run's end, because with `keepMs: 0` its removal may follow in the same changes.
       for (const { value } of news?.changes ?? []) if (head?.state === 'running') head = value;
-      // A node that is cut off has no news either, and the run may have been restored from a backup.
+      // Read the head again after an empty response: the node may be cut off, or the run may have been
+      // restored from a backup.
       if (news?.changes.length === 0 && waitMs === Infinity) position = null;
     } catch (error) {
       if (!isWorthWaiting(error) || (options.timeoutMs !== undefined && runtime.now() >= untilMs))

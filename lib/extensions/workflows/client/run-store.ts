@@ -21,7 +21,7 @@ export interface Entry<Value = unknown> {
 }
 
 export interface Page<Value = unknown> {
-  /** That of the state which it shows. */
+  /** The revision of the state that the page shows. */
   readonly revision: number;
   readonly more: boolean;
   readonly entries: readonly Entry<Value>[];
@@ -34,7 +34,7 @@ type DecodeEntry = (key: string, stored: Uint8Array) => unknown;
 const PAGE_LENGTH = 1000;
 const runners = new WeakMap<PinningCalls, TransactionRunner<Attempt>>();
 
-/** For `catch` of the read of a key that all runs share, and can do without. */
+/** A `catch` handler for reading a key that all runs share but do not need. Treats lost data as a missing key. */
 export function unlessLost(error: unknown): { entries: never[] } {
   if (CordwoodError.is(error) && error.code === 'DATA_LOST') return { entries: [] };
   throw error;
@@ -44,7 +44,7 @@ export function unlessLost(error: unknown): { entries: never[] } {
 export class RunStore {
   readonly calls: PinningCalls;
   readonly workflow: string;
-  /** That of its map and of the queue of its runs. */
+  /** The name of the workflow's map, and of the queue of its runs. */
   readonly name: string;
   readonly #runner: TransactionRunner<Attempt>;
   readonly #decode: DecodeEntry | undefined;
@@ -59,7 +59,7 @@ export class RunStore {
     this.#runner = runners.get(calls)!;
   }
 
-  /** The time for what people read. Deadlines go by the cluster's clock instead. */
+  /** The time for timestamps that people read. Deadlines use the cluster's clock instead. */
   wallNow(): number {
     const { clusterId, runtime } = this.calls;
     return Math.floor(movableClocks.get(clusterId?.() ?? '')?.() ?? runtime.wallNow());
@@ -132,7 +132,7 @@ export class RunStore {
     }
   }
 
-  /** Resolves to the head of a run, and to the revision of the state in which it has that. */
+  /** Resolves to the head of a run, and to the revision at which it was read. */
   async head(id: string, keys: RunKeys, options?: QueryOptions): Promise<{ head?: Head; revision: number }> {
     const { entries, revision } = await this.page<Head>(keys.head, undefined, 1, options);
     const head = entries[0]?.value;

@@ -30,7 +30,8 @@ export function isUntaken(
 ): boolean {
   if (value === null || attempts.length + omittedAttempts > ownAttempts) return false;
   if (value.untaken !== undefined) return value.untaken === true;
-  // Without that field, a wake-up has the same value as a first job, and only its message reveals it.
+  // Without that field, a wake-up has the same value as a first job, and only a message in the inbox tells
+  // them apart.
   return value.isParked === true || !hasMessages;
 }
 

@@ -42,7 +42,7 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     const nonce = stepKey === undefined ? undefined : derivedNonce(stepKey);
     const run: NewRun = { ...options, version, nonce, isChecked: schema && true };
     if (options.id === undefined) edit.create(checked, nowMs, run);
-    // Two starts with one id that read side by side would both find it free.
+    // Share one start per id, because two starts that read concurrently would both find the id free.
     else await this.#attempt.handle('run', `${name}/${id}`, () => edit.start(checked, nowMs, run));
     return id;
   }

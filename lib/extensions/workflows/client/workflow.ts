@@ -203,7 +203,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
       { signal: call.signal, timeoutMs: Math.max(0, untilMs - runtime.now()) },
       () => jobTimeout(kept, 'unknown'),
     ).catch((error: unknown) => {
-      // The event is stored, so its sender must not take it for lost.
+      // Report the outcome as unknown, so that the sender does not treat the stored event as lost.
       if (hasCode(error, 'NO_LEADER'))
         throw new CordwoodError('NO_LEADER', `${kept}: ${messageOf(error)}`, {
           outcome: 'unknown',
@@ -391,7 +391,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     await workOnRuns(this.#store, this.definition, this.#transact, options);
   }
 
-  /** Gives a wait for a run the caller's signal and time limit. */
+  /** Waits for a run, with the caller's signal and time limit. */
   async #waitFor<T>(
     wait: (signal: AbortSignal | undefined) => Promise<T>,
     { signal, timeoutMs = Infinity }: RunCallOptions,

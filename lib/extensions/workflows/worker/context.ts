@@ -19,11 +19,11 @@ export interface WorkerContext {
   readonly startedMs: number;
   readonly closedClients: ClosedClientGrace;
   readonly failures: FailureCount;
-  /** Returns that of a test node which replays after every step. */
+  /** Returns the check of a test node that replays after every step. */
   readonly replayCheck: () => ReplayCheck | undefined;
   /** Like `onError`, but only the first call counts. */
   readonly onStall: (error: Error, id: string) => void;
   readonly onFailed: WorkflowWorkOptions['onFailed'];
-  /** It does not throw. */
+  /** Reports an error to the program. Never throws. */
   readonly onError: NonNullable<WorkflowWorkOptions['onError']>;
 }

@@ -29,7 +29,7 @@ export class FailureCount {
     await Promise.all([this.#flushing, this.#flush()]);
   }
 
-  /** It does not reject. What could not be added goes with the next failure. */
+  /** Never rejects. A count that could not be stored is added with the next failure. */
   async #flush(): Promise<void> {
     const [store, count] = [this.#store, this.#count];
     this.#cancel?.();

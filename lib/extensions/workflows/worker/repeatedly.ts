@@ -5,8 +5,8 @@ import type { WorkerContext } from './context.ts';
 export const PAUSE_MS = 5000;
 
 /**
- * Calls `look` now and then every few seconds, until the returned function is called. It reports the first error and goes
- * on, because somebody may grant a permission that is missing.
+ * Calls `look` at once and then every few seconds, until the returned function is called. It reports the
+ * first error and continues, because somebody may grant a permission that is missing.
  */
 export function repeatedly(
   { onError }: WorkerContext,

@@ -81,7 +81,8 @@ export async function workOnRuns(
       if (!hasStalled) context.onError(error, { id });
       hasStalled = true;
     },
-    // If that ended the worker, a run whose error cannot be logged would end each worker in turn.
+    // An error in `onError` must not end the worker, or a run whose error cannot be logged would end each
+    // worker in turn.
     onError: (error, where) => {
       new Promise((resolve) => resolve(tell(error, where))).catch((thrown: unknown) =>
         warner(store.workflow)(
@@ -92,7 +93,7 @@ export async function workOnRuns(
     },
   };
   const onJobError = (error: unknown, { value }: Job): void => {
-    // These only say that the job is another worker's by now, or is gone.
+    // These errors only mean that the job now belongs to another worker, or is gone.
     if (!(error instanceof RunLost) && !hasCode(error, 'CONFLICT', 'NOT_FOUND'))
       context.onError(error, { id: (value as Partial<RunJob> | null)?.run });
   };
@@ -107,9 +108,10 @@ export async function workOnRuns(
     endReviewing();
     await (leaving ??= Promise.allSettled([endAnnouncing(), failures.close()]));
   };
-  // A client that closes would drop this last command.
+  // Leave before the client closes, or it would drop this last command.
   const removeHook = store.calls.beforeClose?.(leave);
-  // The worker of a queue ends if it cannot take jobs for a minute, but their page may still come back.
+  // Restarts a queue worker after `DATA_LOST`. It ends if it cannot take jobs for a minute, but their page
+  // may still become readable.
   const keepUp = async (work: () => Promise<void>): Promise<void> => {
     do {
       try {
@@ -147,7 +149,10 @@ export async function workOnRuns(
   if (failure !== undefined) throw failure.error;
 }
 
-/** Only the text of the code shows it: its arguments are mostly promises of the program's own functions. */
+/**
+ * Searches the source text, because the call cannot be detected at run time: its arguments are mostly
+ * promises of the program's own functions.
+ */
 function warnOfPlainRace({ code, label }: Definition): void {
   const found = /\bPromise\.(?:race|any)(?=\()/.exec(String(code))?.[0];
   if (found === undefined) return;

@@ -3,7 +3,7 @@ import type { ByteCollection, KeyBytes } from '../../../../machine/defined/colle
 import type { StoredJob } from '../calls.ts';
 import type { JobContent } from '../records.ts';
 
-/** Of the msgpack of a content. */
+/** The most bytes of msgpack headers in a job's content. */
 const MAX_HEADER_BYTES = 16;
 
 /**
@@ -51,8 +51,8 @@ export class SkippedContents {
   }
 
   /**
-   * Returns the answer of a command as if it had found no job. These jobs stall, and return. An error instead would deny the
-   * completions and the new jobs of the same command.
+   * Returns the answer of a command as if it had found no job. The withheld jobs stall and return to the
+   * queue. An error would hide the completions and the new jobs of the same command.
    */
   answer(command: string, result: unknown): unknown {
     if (!this.#isWithheld) return result;

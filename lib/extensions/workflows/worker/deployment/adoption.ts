@@ -87,8 +87,8 @@ function mayReplace(dry: DryRun, { waived }: Adoption, records: ReadonlyMap<stri
 }
 
 /**
- * If the code stands at added steps that the run has begun, and comes to stored steps after them, this resolves to the places of
- * all steps that were added there.
+ * If the code is blocked at added steps that the run has begun, and reaches stored steps after them, this
+ * resolves to the places of all steps that were added there.
  */
 async function additionsAhead(
   { definition, deferred, journal }: DryRun,
@@ -102,6 +102,6 @@ async function additionsAhead(
   const ahead = new DryRun(definition, stored, true);
   await runDry(ahead);
   if (stored.records.size === journal.records.size) return undefined;
-  // Unless the code comes to every stored step, a new step may be one of those under another name.
+  // Unless the code reaches every stored step, a new step may be one of those under another name.
   return [...begun, ...(ahead.course.isComplete ? ahead.undeclared : [])];
 }

@@ -12,23 +12,30 @@ import type { Journal } from '../execution/journal.ts';
 import { repeatedly } from '../repeatedly.ts';
 import { ReplicatedMap } from '../../../../data/maps/client/replicated-map.ts';
 
-/* Lets each run reach the code that stays after a deployment. One that is parked for a wait which that code lacks would stay so. */
+/*
+ * Makes sure that each run is tried with the code that remains after a deployment. Otherwise a run would stay
+ * parked for a wait that this code lacks.
+ */
 
-/** So long after the last worker of a version has died, older ones take over its runs. */
+/** How long after the last worker of a version has died older workers take over its runs. */
 const VERSION_TTL_MS = 20_000;
-/** Workers that take no part in a roll call for so long are gone. */
+/** Workers that do not respond to a roll call for this long count as gone. */
 const SILENCE_MS = 20_000;
-/** Old code parks runs for half the age of the new one. After a rollout as long as this, they are woken when it has gone. */
+/**
+ * Old code parks runs for half the age of the new one. After a rollout as long as this, the runs are woken
+ * once the old code is gone.
+ */
 const LONG_ROLLOUT_MS = 120_000;
 const MIN_PARKED_MS = 1000;
 const FAREWELL_MS = 1000;
 
 /**
- * Keeps the stored code that of a worker that lives. The last to start need not be the last to stay: an old worker may restart
- * during a rollout, and it then parks runs as if its code were the newest.
+ * Makes sure that the stored code belongs to a live worker. The last worker to start need not be the last to
+ * stay: an old worker may restart during a rollout, and it then parks runs as if its code were the newest.
  *
- * Workers with other code ask, and those with the stored code answer. So nothing is written while all have the same.
- * That goes for the entry of their version too: they leave `silentVersion` instead, and the next other worker puts the entry for them.
+ * Workers with other code ask, and those with the stored code answer. So nothing is written while all have
+ * the same. They then also stop renewing their version's entry: they set `silentVersion` instead, and the
+ * next worker with other code puts the entry.
  */
 export class RollCall {
   /** Whether the last look has found no sign of workers with other code, and nothing to write. */
@@ -38,7 +45,7 @@ export class RollCall {
   readonly #undoingHash: string | undefined;
   readonly #version: number | undefined;
   #hasStarted = false;
-  /** The revision of the stored code, and since when this worker has seen that. */
+  /** The revision of the stored code, and when this worker first saw it. */
   #seen = { revision: 0, sinceMs: 0 };
 
   constructor(store: RunStore, { hash, undoesOnCancel, version }: Definition) {
@@ -102,12 +109,16 @@ function replaceCode(attempt: Attempt, { name }: RunStore, old: Deployed | undef
     map.put(VERSIONS + old.silentVersion, true, { ttlMs: VERSION_TTL_MS });
 }
 
-/** Says which code this worker has, until the returned function is called. If that is new, all runs are tried with it. */
+/**
+ * Announces this worker's code, until the returned function is called. If the code is new, all runs are tried
+ * with it.
+ */
 export function announceCode(context: WorkerContext): () => Promise<void> {
   const { store, definition } = context;
   const { version, hash } = definition;
   const rollCall = new RollCall(store, definition);
-  // Older code must not take over the runs because of an outage, in which this worker could not renew its entry.
+  // `isKept`: older code must not take over the runs because of an outage, in which this worker could not
+  // renew its entry.
   const renew = (): Promise<number> =>
     new ReplicatedMap(store.calls, store.name).put(VERSIONS + version, true, {
       ttlMs: VERSION_TTL_MS,
@@ -123,7 +134,8 @@ export function announceCode(context: WorkerContext): () => Promise<void> {
   return async () => {
     endLooking();
     if (version === 0) return;
-    // The entry runs out from now on, and not only from the start of older code. Workers that stay renew `silentVersion`.
+    // Start the expiry of the version's entry now, instead of when older code starts. Workers that stay set
+    // `silentVersion` again.
     await store.commit(
       async (attempt) => {
         const stored = await new MapInTransaction<Deployed>(attempt, store.name).get(CODE_KEY);
@@ -140,8 +152,9 @@ function versionIn(key: string): number {
 }
 
 /**
- * Returns when a run is to be woken whose code waits until `runAt`. During a rollout, a woken run may get old code, which
- * therefore parks it only for a while. That grows with the age of the new code, which may have been rolled back.
+ * Returns when a run is to be woken whose code waits until `runAt`. During a rollout, a woken run may get old
+ * code, which therefore parks it only for a while. That time grows with the age of the new code, which may
+ * have been rolled back.
  */
 export async function wakeTime(
   { store, definition }: WorkerContext,
@@ -162,9 +175,12 @@ export async function wakeTime(
   return Math.min(runAt, nowMs + Math.max(MIN_PARKED_MS, Math.ceil((nowMs - deployed.sinceMs) / 2)));
 }
 
-/** After a rollback, no worker with the higher version is left, and the run must not wait for one. */
+/**
+ * Whether a worker with a higher version is alive. After a rollback none is left, and a run must not wait for
+ * one.
+ */
 export async function hasNewerWorkers({ definition, store }: WorkerContext): Promise<boolean> {
-  // In this order, since the entry is put when `silentVersion` is removed.
+  // Read the code before the version entries, because an entry is put when `silentVersion` is removed.
   const [code] = (await store.page<Deployed>(CODE_KEY, undefined, 1).catch(unlessLost)).entries;
   if ((code?.value.silentVersion ?? 0) > definition.version) return true;
   const { entries } = await store.range(VERSIONS);

@@ -15,8 +15,9 @@ const MAX_REST_MS = 600_000;
 const LOCAL = { level: 'local' } as const;
 
 /**
- * Lets the held runs go on that this worker's code fits, until the returned function is called. It tries the code, since
- * nothing else tells whether a function that the code calls has been fixed. That writes nothing for a run that stays held.
+ * Releases the held runs that this worker's code fits, until the returned function is called. It replays each
+ * run, because nothing else shows whether a function that the code calls has been fixed. Nothing is written
+ * for a run that stays held.
  */
 export function watchHeldRuns(context: WorkerContext): () => void {
   const { store } = context;
@@ -65,7 +66,7 @@ async function review(context: WorkerContext, id: string): Promise<void> {
   if (judged?.held === undefined) return;
   if (hold !== undefined) {
     if (hold.olderVersion === undefined) return;
-    // The advice of the earlier hold was meant for the newer code.
+    // Replace the earlier hold, whose advice was meant for the newer code.
     await store.edit(id, (edit) => {
       edit.requireHead(headRevision);
       edit.replaceHead(judged, withHold(context, judged, hold, judged.held!.isAsleep));

@@ -19,7 +19,7 @@ export function describeHold({ reason, step, error }: Hold): Omit<RunHold, 'sinc
   };
 }
 
-/** Returns the head of a run that is held. What an earlier hold has forbidden stays forbidden when the reason changes. */
+/** Returns the head of a run that is held. The restrictions of an earlier hold remain when the reason changes. */
 export function withHold(
   { store, definition }: WorkerContext,
   head: Head,

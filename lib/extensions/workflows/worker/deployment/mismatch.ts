@@ -13,7 +13,7 @@ import { describeHold } from './holding.ts';
 import { isNewerRun } from './rollback.ts';
 import { type Code, type Verdict, verdictOn } from './verdict.ts';
 
-/** For `check`. */
+/** Returns why this code would hold a run, if it would. Used by `workflow.check`. */
 export async function mismatchOf(
   code: Code,
   id: string,

@@ -11,7 +11,7 @@ export function isNewerRun(definition: Definition, { version = 0 }: Head): boole
   return version > definition.version;
 }
 
-/** Whether this code must not continue the run, whatever its journal says. */
+/** Whether this code must not continue the run, even if it fits the journal. */
 export function isTooOldFor(definition: Definition, head: Head): boolean {
   return isNewerRun(definition, head) && head.acceptedVersion !== definition.version;
 }

@@ -10,12 +10,12 @@ import { type Adoption, StoredRun } from '../replay/stored-run.ts';
 import { findAdoption, modeOf, type Trial } from './adoption.ts';
 import { isTooOldFor, rollbackHold, withRollbackAdvice } from './rollback.ts';
 
-/** What some code would do with a run. */
+/** The result of replaying a run with some code, without any effect. */
 export interface Verdict {
   readonly stored: StoredRun;
   /** Set if the run would be held. */
   readonly hold?: Hold | undefined;
-  /** Whether it would only go on waiting. */
+  /** Whether the run would only keep waiting. */
   readonly isAtRest?: boolean;
   /** The places of the steps that the code has added before stored ones. */
   readonly added?: ReadonlySet<string>;

@@ -19,7 +19,7 @@ import { isNewerRun } from './rollback.ts';
 import { passOver } from '../upkeep/lost-runs.ts';
 import { verdictOn } from './verdict.ts';
 
-/** After a deployment, so many runs are tried between two pauses. */
+/** After a deployment, this many runs are tried between two pauses. */
 const PAGE_LENGTH = 500;
 const PAUSE_MS = 1000;
 const AT_ONCE = 10;
@@ -30,8 +30,9 @@ export async function wakeRuns(context: WorkerContext, job: Job, from: string | 
   const deployed = (await store.page<Deployed>(CODE_KEY, undefined, 1)).entries[0]?.value;
   let [after, more] = [from, true];
   let delayMs = PAUSE_MS;
-  // Only a worker with the new code can tell. If none is left, the roll call starts this task afresh.
-  // And while a higher version is alive, this code would wake all of its runs, only to leave them to it.
+  // Postpone the task unless this worker has the new code. If no such worker is left, the roll call restarts
+  // the task. Also postpone it while a higher version is alive, or this code would wake all of that version's
+  // runs for nothing.
   if (deployed !== undefined && (deployed.hash !== definition.hash || (await hasNewerWorkers(context))))
     delayMs = Math.max(PAUSE_MS / 10, Math.ceil((store.wallNow() - deployed.sinceMs) / 10));
   else
@@ -55,7 +56,8 @@ async function tryCode(context: WorkerContext, id: string): Promise<void> {
   for await (const { state } of new JobQueue(store.calls, store.name).find({ key: id })) states.push(state);
   // A run that is due keeps its place in the queue.
   if (states.includes('waiting')) return;
-  // A dry run would stop at the step that is running, and never release a limiter around it.
+  // Wake the run instead of replaying it. A dry run would stop at the step that is running, and never release
+  // a limiter around it.
   if (!states.includes('delayed') || states.includes('taken')) {
     const { head } = first;
     if (head?.state === 'running' && head.held === undefined) await store.edit(id, (edit) => edit.wake(head));
@@ -77,7 +79,7 @@ async function tryCode(context: WorkerContext, id: string): Promise<void> {
     });
     reportHold(context, id, head, hold);
   } catch (error) {
-    // A worker has had the run meanwhile.
+    // A conflict means that a worker has changed the run meanwhile.
     if (!hasCode(error, 'CONFLICT')) throw error;
   }
 }

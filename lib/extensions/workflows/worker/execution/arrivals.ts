@@ -4,7 +4,7 @@ import { typed } from '../../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../../util/standard-schema.ts';
 import { hasCode } from '../../../../data/queues/client/insist.ts';
 
-/** Whether a check has found fault with the value. Otherwise the schema itself has thrown. */
+/** Whether a check has rejected the value. Otherwise the schema itself has thrown. */
 export function isRefusal(error: unknown): boolean {
   return hasCode(error, 'BAD_OPTION', 'TOO_LARGE');
 }
@@ -16,7 +16,8 @@ export function isRefusal(error: unknown): boolean {
 export async function checkArrival(schema: StandardSchema, stored: unknown, what: string): Promise<unknown> {
   const check = (value: unknown): Promise<Uint8Array> =>
     sendChecked(schema, [value], what, async ([checked]) => encodeValue(checked));
-  // A `URL` has become a string on its way here, and an event without a value has null.
+  // If the check fails, try the original form: storing turns a `URL` into a string, and a missing event value
+  // into null.
   const bytes = await check(stored).catch((error: unknown) =>
     check(stored === null ? undefined : typed(schema, stored)).catch(() => Promise.reject(error as Error)),
   );

@@ -30,7 +30,10 @@ import { stallOf, StepLimit } from './step-limit.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
 
 const DEFAULTS = { maxTries: 5, ...DEFAULT_BACKOFF };
-/** A step that is too slow for its lock or its transaction would be tried forever, so further lapses are its fault. */
+/**
+ * How many lapses do not count as attempts. Without a limit, a step that is too slow for its lock or
+ * transaction would be retried forever.
+ */
 const FREE_LAPSES = 3;
 const INTERNAL_SPAN = 0;
 
@@ -43,7 +46,7 @@ class Unfit {
   }
 }
 
-/** A mistake in the code, which another attempt would make again. */
+/** Thrown for a step inside a step. It is not retried, because another attempt would make the same mistake. */
 export class NestedStep extends TypeError {}
 
 /** The attempts at one step or transaction. They are counted in its record, and not by the run's job. */
@@ -165,8 +168,9 @@ export class Attempts {
       hide();
       limit?.cancel();
       trace?.end(hasFailed ? { error: outcome instanceof Unfit ? outcome.error : outcome } : undefined);
-      // A step that knows of the stop may have returned before its work was done. One that throws while its worker stops
-      // may only lack what the program has closed.
+      // Ignore the result of a step that saw its signal abort, because it may have returned before its work
+      // was done. Ignore an error while the worker stops, because the program may have closed something that
+      // the step needs.
       if (!hasFailed) {
         if (execution.takesResults && !stop.wasTold) this.#succeed(outcome);
       } else if (execution.isUndisturbed && !hasLost(this.#step)) {
@@ -190,7 +194,10 @@ export class Attempts {
     );
   }
 
-  /** A step that has given up a call of Cordwood, as with `AbortSignal.timeout`, may only have waited for the cluster. */
+  /**
+   * Turns the error into a timeout of the cluster if the step gave up a call to Cordwood, as with
+   * `AbortSignal.timeout`, while the cluster was slow.
+   */
   async #blamed(error: unknown): Promise<unknown> {
     if (isOutage(error) || isUnrecoverable(error) || (await stallOf(this.#execution.journal)) === 0)
       return error;
@@ -245,7 +252,8 @@ export class Attempts {
     let size = 0;
     let phase = 'before' as 'before' | 'function' | 'after';
     let record: StepRecord;
-    // A repeat of that write would undo the result, and the transaction would happen again.
+    // Wait for the step's pending write. A late retry of it would overwrite the result, and the transaction
+    // would run again.
     if (step.saving !== undefined) await step.saving;
     try {
       record = await this.#context.transact(async (transaction) => {
@@ -269,7 +277,7 @@ export class Attempts {
     } catch (thrown) {
       const error = thrown instanceof Unfit ? thrown.error : thrown;
       trace?.end({ error });
-      // The record could not be read, or the commit was refused. That is no failure of the step.
+      // The record could not be read, or the commit was refused. That is not a failure of the step.
       if (hasCode(thrown, 'DATA_LOST') ? phase !== 'function' : phase === 'before' && isUnclear(thrown))
         throw thrown;
       if (this.#holds(thrown)) return;
@@ -324,7 +332,8 @@ export class Attempts {
       !hasRunsLeft ||
       thrown instanceof NestedStep ||
       this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
-    // An effect that has happened, or must not happen twice, is repeated only on an order. A transaction has had none.
+    // An effect that has happened, or must not happen twice, is repeated only if an operator decides so. A
+    // failed transaction has had no effect.
     const isRepeatable = this.#isTransaction || (!(thrown instanceof Unfit) && this.#options.maxTries !== 1);
     const awaits = isRepeatable && hasRunsLeft ? 'a new worker' : 'a higher version';
     if (thrown instanceof Unfit)
@@ -442,7 +451,10 @@ function encode(record: StepRecord): Uint8Array | Unfit {
   }
 }
 
-/** Many steps return nothing or an id, and decoding their record would be a tenth of what a worker spends on them. */
+/**
+ * Whether a value is unchanged by storing it. Many steps return nothing or an id, and decoding their record
+ * would add a tenth to their cost.
+ */
 function isStoredAsIs(value: unknown): boolean {
   if (typeof value === 'number') return Number.isSafeInteger(value) && !Object.is(value, -0);
   return value === undefined || value === null || typeof value === 'boolean' || typeof value === 'string';

@@ -17,7 +17,7 @@ import type { Journal } from './journal.ts';
 import { faultyStep } from '../replay/hold.ts';
 import type { Step } from '../steps/step.ts';
 
-/** Starts the child of a step, unless it has one, and lets the step wait for it. */
+/** Starts the child of a step, unless the step already has one, and makes the step wait for it. */
 export function awaitChild(
   execution: Execution,
   step: Step,
@@ -43,7 +43,8 @@ export function awaitChild(
   const { journal } = execution;
   const startedMs = journal.nowMs;
   execution.request(startChild(journal, step, child, input, options), (started) => {
-    // An operator may let the step fail if the id is taken, and the code then undoes its work.
+    // Hold the run if the child cannot start. If its id is taken, an operator can resume the run to fail the
+    // step, and the code then undoes its work.
     if (!('state' in started) && !(started.code === 'CONFLICT' && journal.isResumedAt(step.place))) {
       const what =
         started.code === 'CONFLICT'
@@ -62,7 +63,10 @@ export function awaitChild(
   });
 }
 
-/** Commits the child together with the record of its step. Resolves to that, or to why the child cannot be started. */
+/**
+ * Commits the child together with the record of its step. Resolves to the record, or to why the child cannot
+ * be started.
+ */
 async function startChild(
   journal: Journal,
   { place, after, since, renamed, record: earlier }: Step,
@@ -121,7 +125,10 @@ async function startChild(
   });
 }
 
-/** It is not random, so that the keys of the child's steps are the same if a restore makes the parent start it again. */
+/**
+ * Returns the default id of a child. It is not random, so that the keys of the child's steps are the same if
+ * a restore makes the parent start it again.
+ */
 function defaultId({ store, id }: Journal, place: string, taken: number): string {
   const { round, count, name } = parsePlace(place);
   const numbers = round > 0 ? [count, round] : count > 0 ? [count] : [];
@@ -131,7 +138,10 @@ function defaultId({ store, id }: Journal, place: string, taken: number): string
     : createHash('sha256').update(whole).digest('hex');
 }
 
-/** A retry of the parent starts a new child instead of one that was cancelled, and an id of the code's choice must be free. */
+/**
+ * Removes a cancelled child to free its id, because a retry of the parent starts a new child with the id that
+ * the code has chosen.
+ */
 async function removeCancelled(journal: Journal, place: string, workflow: string, id: string): Promise<void> {
   const store = new RunStore(journal.store.calls, workflow);
   const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1)).entries;
@@ -142,8 +152,8 @@ async function removeCancelled(journal: Journal, place: string, workflow: string
 }
 
 /**
- * Stores the results of the children that were done before they could be cancelled, so that the code comes to their
- * `onCancel`. Resolves to the highest order in the journal.
+ * Stores the results of the children that were done before they could be cancelled, so that the code reaches
+ * their `onCancel`. Resolves to the highest order in the journal.
  */
 export async function collectDoneChildren(journal: Journal): Promise<number> {
   const { records, keys, store, messages } = journal;
@@ -185,7 +195,10 @@ export function unheardFailures({ messages, records }: Journal): [string, StepRe
   );
 }
 
-/** For the retry of a parent: its child goes on from its own failed step. One that cannot is replaced by a new child. */
+/**
+ * Retries a child when its parent is retried. The child continues from its own failed step, or is replaced by
+ * a new child if it cannot.
+ */
 export function retryChild(
   journal: Journal,
   place: string,
@@ -197,7 +210,7 @@ export function retryChild(
     const own = new RunEdit(attempt, child!.workflow, child!.id);
     const head = await own.readHead();
     edit.deletePart(`${journal.keys.inbox}child/${place}`);
-    // A new child would repeat the steps of one that was not deleted, but lost.
+    // Do not replace a child that was lost rather than deleted, because a new child would repeat its steps.
     const isLost =
       (await own.readAnyHead()) === undefined
         ? await hasRemains(new RunStore(journal.store.calls, child!.workflow), child!.id)

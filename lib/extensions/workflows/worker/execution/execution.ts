@@ -17,16 +17,19 @@ import type { Branch } from '../steps/branch.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
 import { type Waiter, Waits } from './waits.ts';
 
-/** So long may the other steps of a failed run take to finish. A retry then need not repeat them. */
+/** How long the other steps of a failed run may take to finish, so that a retry need not repeat them. */
 const FAILURE_GRACE_MS = 5000;
 const MAX_PARKED_RECORDS = 100;
-/** After so long, `onError` hears of code that awaits something else than a step. */
+/** How long the code may await something other than a step before this is reported to `onError`. */
 const STALL_REPORT_MS = 250;
 
-/** Resolves to the places at which the code may go on although it has not come to all stored steps yet. */
+/** Resolves to the places at which the code may continue although it has not reached all stored steps yet. */
 export type FindAdded = () => Promise<ReadonlySet<string>>;
 
-/** The replay that carries out the further steps of a run, from a worker's take of it until it ends or only waits. */
+/**
+ * The replay that executes the remaining steps of a run, from when a worker takes its job until the run ends
+ * or only waits.
+ */
 export class Execution extends Replay<Journal> {
   readonly context: WorkerContext;
   readonly shown: RunningSteps;
@@ -34,7 +37,10 @@ export class Execution extends Replay<Journal> {
   readonly #waits: Waits;
   readonly #lingering: Lingering;
   readonly #findAdded: FindAdded;
-  /** Undefined once the code has proved to fit the journal, or if it need not. */
+  /**
+   * The steps that wait until the code has proved to fit the journal. Undefined once it has, or if the
+   * journal is empty.
+   */
   #deferred: Deferred[] | undefined;
   #addedPlaces: ReadonlySet<string> | undefined;
   #isLookingAhead = false;
@@ -47,7 +53,7 @@ export class Execution extends Replay<Journal> {
   /** Whether a step has been left for the next job. */
   #isLeaving = false;
   #hasProgressed = false;
-  /** Runs while the code awaits something that is no step. */
+  /** A timer that runs while the code awaits something other than a step. */
   #stall: MovableTimer | undefined;
   #cancelGrace: (() => void) | undefined;
   #isGraceOver = false;
@@ -104,11 +110,14 @@ export class Execution extends Replay<Journal> {
     else this.#deferred!.push({ step, call });
   }
 
-  /** Lets the deferred steps go on if the code has come to all stored ones, or will after these. Otherwise it holds the run. */
+  /**
+   * Releases the deferred steps if the code has reached all stored steps, or will after these. Otherwise
+   * holds the run.
+   */
   #decide(deferred: Deferred[]): void {
     const release = (released: readonly Deferred[]): void => {
       this.planTurn();
-      // A loser that was waiting has yet to be stored as abandoned.
+      // A waiting step that has lost its race is resumed too, so that it is stored as abandoned.
       for (const { step, call } of released)
         if (this.isUndisturbed && (!hasLost(step) || step.record?.state === 'waiting')) call.resume(step);
     };
@@ -177,7 +186,7 @@ export class Execution extends Replay<Journal> {
     else this.#offered.set(step, { turn, event, store });
   }
 
-  /** Lets a step wait. `record` replaces the one that it has. */
+  /** Makes a step wait. `record` replaces its current record. */
   wait(step: Step, waiter: Waiter, record?: StepRecord): void {
     if (hasLost(step)) {
       this.#abandon(step);
@@ -192,7 +201,7 @@ export class Execution extends Replay<Journal> {
     this.wake();
   }
 
-  /** Says what has become of a reserved place. */
+  /** Fills a reserved turn with its record, or with null if the step has not ended after all. */
   settle(turn: Turn, record: StepRecord | null, bytes = 0): void {
     turn.record = record;
     if (record !== null) turn.step.record = record;
@@ -236,8 +245,9 @@ export class Execution extends Replay<Journal> {
   }
 
   /**
-   * Whether an attempt may begin. A worker that stops hands the run over between steps. So does one whose job has lost
-   * attempts, once the run has moved on: a long run must not fail because five workers have died at five different steps.
+   * Whether an attempt may begin. A worker that stops hands the run over between steps. So does one whose job
+   * has lost attempts, once the run has progressed. Otherwise a long run would fail because five workers have
+   * died at five different steps.
    */
   mayAttempt(): boolean {
     const { job } = this.journal;
@@ -267,7 +277,7 @@ export class Execution extends Replay<Journal> {
     return timer;
   }
 
-  /** The steps of a run that is held go on to their end, or they would have to run again. */
+  /** The running steps of a held run are not aborted, or they would have to run again. */
   override end(ending: Ending): void {
     if (this.ending !== undefined) return;
     this.ending = ending;
@@ -275,7 +285,10 @@ export class Execution extends Replay<Journal> {
     this.wake();
   }
 
-  /** Holds the run for the fault of one step. No replay would find that again, so it replaces another reason. */
+  /**
+   * Holds the run for the fault of one step. A replay would not find that fault again, so it replaces any
+   * other reason.
+   */
   holdAt(hold: Hold): void {
     if (this.ending?.kind !== 'held') this.end(hold);
     else if (this.ending.awaits !== 'a higher version') this.ending = hold;
@@ -293,7 +306,10 @@ export class Execution extends Replay<Journal> {
     this.#abortSteps();
   };
 
-  /** A result that could not be stored must not be followed by the end of the run. */
+  /**
+   * Ends the execution as broken, replacing any other ending, so that a run does not end after a result that
+   * could not be stored.
+   */
   #break(error: unknown): void {
     if (this.ending === undefined) this.end({ kind: 'broken', error });
     else this.ending = { kind: 'broken', error };
@@ -314,7 +330,8 @@ export class Execution extends Replay<Journal> {
       return;
     }
     const waits = this.#waits;
-    // What ends a wait calls `wake` again, which must not overtake the rest of the poll.
+    // Set `isTurnDue` during the poll: ending a wait calls `wake` again, which must not overtake the rest of
+    // the poll.
     this.isTurnDue = true;
     waits.poll(this.journal.reachedMs);
     this.isTurnDue = false;
@@ -356,7 +373,10 @@ export class Execution extends Replay<Journal> {
     offer.store(offer.turn);
   }
 
-  /** Only the cluster's clock ends a wait, and a timeout only if no event has come before it. */
+  /**
+   * Reads the cluster's clock, and then the inbox. Only that clock ends a wait, and a wait times out only if
+   * no event came first.
+   */
   #lookAtClock(): void {
     const { journal } = this;
     this.#lingering.pause();

@@ -5,12 +5,12 @@ import type { Entry } from '../../client/run-store.ts';
 import { byArrival, type Message } from '../../layout.ts';
 import type { Journal } from './journal.ts';
 
-/** A node keeps a query that was aborted until its wait is over. */
+/** Limits each wait, because a node keeps an aborted query until its wait is over. */
 const WAIT_MS = 5000;
 
 type Received = Entry<Message> & { readonly number: number };
 
-/** The messages of a run, as far as its worker has heard of them. */
+/** The messages of a run that its worker has read so far. */
 export class Inbox {
   readonly #journal: Journal;
   /** By name, the oldest first. */
@@ -36,7 +36,7 @@ export class Inbox {
     return oldest !== undefined && oldest[0]!.value.sentMs <= latestMs ? oldest.shift() : undefined;
   }
 
-  /** Returns a message that was taken and not used. */
+  /** Puts back a message that was taken and not used. */
   putBack(taken: Entry<Message>): void {
     const message = taken as Received;
     const { event, place } = message.value;
@@ -61,7 +61,10 @@ export class Inbox {
     this.#add(entries, revision);
   }
 
-  /** Follows the inbox until `stop`. A run that is parked needs none of this, because each message brings it a job. */
+  /**
+   * Follows the inbox until `stop`. A run that is parked needs none of this, because each message adds a job
+   * for it.
+   */
   follow(onNews: () => void, onError: (error: unknown) => void): void {
     if (this.#following !== undefined) return;
     const { signal } = (this.#following = new AbortController());

@@ -28,7 +28,7 @@ import { type JobEvidence, StoredRun } from '../replay/stored-run.ts';
 
 const LOCAL = { level: 'local' } as const;
 const FIRST_PAGE = 400;
-/** So many `BUSY` or `TIMEOUT` of one call are more than an election. */
+/** This many `BUSY` or `TIMEOUT` errors for one call indicate more than an election. */
 const MAX_STALLS = 3;
 
 /** The worker no longer has the job of a run. For the queue this is an outage, so it costs no attempt. */
@@ -90,11 +90,11 @@ export class Journal extends StoredRun {
     return { value: this.job.value, isUntaken: isUntaken(details, hasMessages, 1) };
   }
 
-  /** The time comes first, so that no event is missing which was sent before it. */
+  /** Reads the time before the run, so that no event that was sent before that time is missing. */
   async #read(): Promise<[number, Page]> {
     const { job, keys, store } = this;
-    // The token is the revision of the take. A node that has come so far has all that earlier holders of the job wrote,
-    // and each later message brings another job. So no leader need confirm the first read.
+    // The token is the revision of the take. A node that has reached it has everything that earlier holders
+    // of the job wrote, and each later message brings another job. So the first read can be local.
     if (this.revision === 0) {
       const read = await Promise.all([
         this.askTime(LOCAL),
@@ -122,12 +122,12 @@ export class Journal extends StoredRun {
     return edit;
   }
 
-  /** Commits changes, for which a repeat after an unknown outcome must be harmless. */
+  /** Commits changes, and retries until the cluster responds. The changes must be safe to apply twice. */
   commit<Result>(work: (edit: RunEdit, attempt: Attempt) => Result | Promise<Result>): Promise<Result> {
     return this.insist(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
   }
 
-  /** Like `commit`, for changes that rest on the head as it was loaded. */
+  /** Like `commit`, for changes that depend on the head as it was loaded. */
   changeHead(change: (edit: RunEdit) => void): Promise<void> {
     return this.commit((edit) => {
       edit.requireHead(this.headRevision);
@@ -145,7 +145,8 @@ export class Journal extends StoredRun {
         await own.cancel(this.store.wallNow(), true, this.parentAt(place));
         edit.deletePart(`${keys.inbox}child/${place}`);
       }
-      // Without the child in the record, its end is not sent here, where nothing would receive it.
+      // Remove the child from the record, so that its outcome is not sent to an inbox where nothing would
+      // receive it.
       edit.putPart(this.head!, keys.steps + place, { ...record, state: 'abandoned', child: undefined });
     });
   }
@@ -170,13 +171,14 @@ export class Journal extends StoredRun {
       writeKeyOp(out, MapOp.put, name, this.keys.markOf(key), 4);
       writeValue(out, this.head!.nonce);
     };
-    // Otherwise a step would wait whenever the program reads the workflow's runs through the same client.
+    // Without `APART_FROM_READS`, a step would wait whenever the program reads the workflow's runs through
+    // the same client.
     return this.insist(() => store.calls.write(APART_FROM_READS, decode, writeBody));
   }
 
   /**
-   * Repeats a call until the cluster has answered. A result that is in hand must outlast an outage or a full disk, or its
-   * step would run again.
+   * Retries a call until the cluster has answered. A step's result must outlast an outage or a full disk, or
+   * its step would run again.
    *
    * @throws RunLost
    */
@@ -192,7 +194,7 @@ export class Journal extends StoredRun {
         const isOver = (job.end ?? 'lost') !== 'lost' || (job.workerStopped!.aborted && job.hasLapsed());
         if (isOver) throw new RunLost(error);
         if (hasCode(error, 'BUSY', 'TIMEOUT') && ++stalls === MAX_STALLS) {
-          // A run that is not loaded has nothing in hand, and others may need its slot.
+          // Give up if the run is not loaded yet: it has no result to lose, and other runs may need its slot.
           if (this.revision === 0) throw error;
           this.#onError(error, { id: this.id });
         }

@@ -4,14 +4,15 @@ import type { Journal } from './journal.ts';
 import type { Waits } from './waits.ts';
 
 /**
- * A run keeps its job through waits until these add up to so much for each step in its journal. A replay takes far less
- * than that, so its cost is bounded by the time that the run waits anyway, however long the journal is.
+ * A run keeps its job through waits until these add up to this time for each step in its journal. A replay
+ * takes far less than that, so its cost is bounded by the time that the run waits anyway, however long the
+ * journal is.
  */
 const MS_PER_STEP = 1;
 const MAX_MS = 10_000;
-/** With less left than this, it is not worth asking a node for messages. */
+/** With less time left than this, it is not worth querying a node for messages. */
 const MIN_MS = 20;
-/** How often a run that lingers looks whether others need its slot. */
+/** How often a run that lingers checks whether other runs need its slot. */
 const LOOK_MS = 100;
 
 interface Owner {
@@ -28,7 +29,7 @@ export class Lingering {
   readonly #waits: Waits;
   readonly #owner: Owner;
   #timer: { readonly at: MovableTimer; readonly dueMs: number } | undefined;
-  /** Since when the run does nothing but keep its job, and for how long it has done so before. */
+  /** When the run's current idle period began, and how long it was idle before. */
   #sinceMs: number | undefined;
   #spentMs = 0;
   #cancelLook: (() => void) | undefined;
@@ -49,7 +50,10 @@ export class Lingering {
     return dueMs - journal.nowMs <= leftMs || (wantsMessages && leftMs >= MIN_MS) ? leftMs : null;
   }
 
-  /** Waits for the next time of a wait, but at most `ms`. That is `Infinity` while the run has something else to do. */
+  /**
+   * Waits for the next time of a wait, but at most `ms`. `ms` is `Infinity` while the run has something else
+   * to do.
+   */
   stay(ms: number, isIdle: boolean): void {
     const { nowMs, store } = this.#journal;
     if (ms === Infinity) this.pause();

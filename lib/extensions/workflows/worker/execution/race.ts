@@ -13,8 +13,9 @@ const MAX_BRANCHES = 100;
 type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
 /**
- * One call of `run.race`. The first branch to end is stored as the winner before the code hears of it, so no deployment
- * can make another one win. A replay takes the losers as far as they had come: they may have noted what is to be undone.
+ * One call of `run.race`. The first branch to end is stored as the winner before the code receives the
+ * result, so no deployment can make another one win. A replay takes the losers as far as they had come: they
+ * may have noted what is to be undone.
  */
 export class Race {
   readonly #replay: Replay;
@@ -35,7 +36,7 @@ export class Race {
     if (step.record !== undefined) this.#repeat(step, step.record);
     else if (step.branch?.past === undefined)
       this.#begin(step, this.#replay.journal.addedAt(step.place, added));
-    // It was undecided when the branch around it lost.
+    // This race was still undecided when the branch around it lost.
     else for (const code of this.#branches.values()) void settled(code);
   }
 
@@ -131,7 +132,10 @@ async function settled(code: () => unknown): Promise<Outcome> {
   }
 }
 
-/** Only the timeline needs this, and code from which the branch has been removed. So any value may win. */
+/**
+ * Returns the stored form of the winner's outcome. Only the timeline and code that lacks the branch read it,
+ * so a value that cannot be stored still wins.
+ */
 function storable(outcome: Outcome): Pick<StepRecord, 'value' | 'error'> {
   if ('error' in outcome) return { error: failureOf(outcome.error) };
   try {
@@ -142,7 +146,10 @@ function storable(outcome: Outcome): Pick<StepRecord, 'value' | 'error'> {
   }
 }
 
-/** A promise has begun its steps already, and would do so again in each replay. */
+/**
+ * Accepts only functions as branches. A promise has already begun its steps, and would do so again in each
+ * replay.
+ */
 function checkBranches(given: unknown): Map<string, () => unknown> {
   const entries = typeof given === 'object' && !Array.isArray(given) ? Object.entries(given ?? {}) : [];
   const areFunctions = entries.every(([, code]) => typeof code === 'function');

@@ -64,7 +64,7 @@ const TRANSACTION_RULES: Rules<Omit<StepOptions, 'timeLimitMs'>> = {
 };
 const STEP_RULES: Rules<StepOptions> = { ...TRANSACTION_RULES, timeLimitMs: span(1, MAX_LEASE_MS) };
 
-/** Calls the code of a workflow. Only an execution lets steps go on, so a dry run needs none. */
+/** Calls the code of a workflow. A dry run passes no `execution`, because it executes no steps. */
 export function callCode(replay: Replay, execution?: Execution): unknown {
   const { code, schema } = replay.definition;
   return code!(new Run(replay, execution), typed(schema, replay.journal.input));
@@ -83,7 +83,7 @@ class Run {
     this.lowestVersion = replay.journal.lowestVersionWith(replay.definition.version);
     this.#replay = replay;
     this.#execution = execution;
-    // The code may take it apart: `async ({ step, sleep }) => …`.
+    // Bind the methods, because the code may destructure this object: `async ({ step, sleep }) => …`.
     this.step = this.step.bind(this);
     this.transaction = this.transaction.bind(this);
     this.sleep = this.sleep.bind(this);
@@ -204,7 +204,10 @@ class Run {
     return new Promise(() => undefined);
   }
 
-  /** Without a name, a call that is added before others would get the stored value of the next one. */
+  /**
+   * Executes `now` or `uuid` as a step. Without a name, a call that is added before others would get the
+   * stored value of the next one.
+   */
   #stored(
     what: 'now' | 'uuid',
     name: string | undefined,
@@ -329,7 +332,7 @@ class Run {
     const { kind, name } = call;
     const [replay, execution] = [this.#replay, this.#execution];
     if (kind !== 'step') checkName('the name of a step', name);
-    // A replay skips the outer step, so the steps after it would be counted differently.
+    // Refuse nested steps: a replay skips the outer step, so the steps after it would be counted differently.
     if (replay.isInStep)
       throw badArgument(
         new NestedStep(

@@ -1,10 +1,10 @@
 import type { RunProgress } from '../../layout.ts';
 import type { Journal } from './journal.ts';
 
-/** An attempt that ends sooner costs no command. */
+/** How long an attempt runs before it is shown, so that short attempts cost no command. */
 const SHOW_AFTER_MS = 500;
 const LOOK_MS = 250;
-/** With the longest names, so many fit into the progress of a job. */
+/** This many attempts fit into the progress of a job, even with the longest names. */
 const MAX_SHOWN = 12;
 
 type Running = RunProgress['running'][number];
@@ -46,7 +46,7 @@ export class RunningSteps {
       .filter(({ startedMs }) => nowMs - startedMs >= SHOW_AFTER_MS);
     if (running.length !== this.#shown.length || running.some((one, i) => one !== this.#shown[i])) {
       this.#shown = running;
-      // The run does not depend on being seen.
+      // Ignore errors, because the progress is only informational.
       await job.progress({ running } satisfies RunProgress).catch(() => undefined);
     }
     this.#cancel = undefined;

@@ -2,9 +2,12 @@ import type { MovableTimer } from '../../../../util/movable-timer.ts';
 import type { Execution } from './execution.ts';
 import type { Journal } from './journal.ts';
 
-/** A cluster that is well answers sooner, and a timer in a process that is not blocked is less late. */
+/**
+ * A longer delay counts as a stall. A healthy cluster responds sooner, and so does a timer in a process that
+ * is not blocked.
+ */
 const STALL_MS = 50;
-/** So often is the cluster tried during a limit, and so often is a limit prolonged at most. */
+/** How often the cluster is probed during a time limit, and the most times that a limit is extended. */
 const PROBES = 8;
 
 /** Resolves to how long the cluster has kept a command waiting; to 0 if it answered as usual, or the run is lost. */
@@ -24,8 +27,9 @@ function stallIn(waitedMs: number): number {
 }
 
 /**
- * The time limit of one attempt. The time in which the cluster does not answer, or the event loop is blocked, is given back
- * to the step, which may only have waited for that. Nothing shows what a step waits for, so the cluster is tried meanwhile.
+ * The time limit of one attempt. The time in which the cluster does not answer, or the event loop is blocked,
+ * is given back to the step, which may only have waited for that. Nothing shows what a step waits for, so the
+ * cluster is probed meanwhile.
  */
 export class StepLimit {
   readonly #execution: Execution;

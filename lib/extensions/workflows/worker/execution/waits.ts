@@ -11,7 +11,7 @@ export interface Waiter {
 
 /** The steps of one execution that wait for a time, an event or a child. */
 export class Waits {
-  /** Those whose records are not stored yet. Most are stored by the command that parks the run. */
+  /** The waiting steps whose records are not stored yet. Most are stored by the command that parks the run. */
   readonly unsaved: Set<Step> = new Set();
   /** After `poll`: the earliest of their times, and whether a message could end one of them. */
   dueMs: number = Infinity;
@@ -20,8 +20,8 @@ export class Waits {
   /** In the order in which they began. */
   readonly #all = new Map<Step, Waiter>();
   /**
-   * The steps that a message has ended, and when that was sent, until the code has their results. It may answer with another
-   * wait whose event has come in time too, so a later deadline must not end before.
+   * The steps that a message has ended, and when that was sent, until the code has their results. The code
+   * may then begin another wait whose event also came in time, so no later deadline may expire first.
    */
   readonly #unanswered = new Map<Step, number>();
   #isDeferring = false;
@@ -74,7 +74,7 @@ export class Waits {
       }
     }
     due.sort(([a], [b]) => a.record!.untilMs! - b.record!.untilMs!).reverse();
-    /** Returns false if a time must wait for the code. */
+    /** Returns false if a deadline must wait until the code has received an earlier result. */
     const endDue = (beforeMs: number): boolean => {
       while (due.length > 0 && due.at(-1)![0].record!.untilMs! < beforeMs) {
         const [step, { onDue }] = due.pop()!;

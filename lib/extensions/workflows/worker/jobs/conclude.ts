@@ -14,7 +14,10 @@ import { Journal, RunLost } from '../execution/journal.ts';
 import { endUnlessEventCame } from './last-events.ts';
 
 const MAX_ABANDONED = 100;
-/** With the ends of their children and all marks, no more than a transaction may clear. */
+/**
+ * The most steps that one transaction can clear, together with their marks and the outcomes of their
+ * children.
+ */
 const CLEARED_AT_ONCE = 2500;
 
 /** Stores how an execution has ended, and settles the job. */
@@ -70,7 +73,7 @@ export async function conclude(
       const deadEnd = ending.deadEnd && { code: context.definition.hash, steps: ending.deadEnd };
       let failure = failureOf(error);
       if (isRetry && deadEnd !== undefined) {
-        // The error of its parent repeats this.
+        // The advice also covers the parent, because the parent's error repeats this message.
         const whom = head.parent
           ? `: first retry ${describeRun(store.workflow, id)} with that option, and then its parent without it`
           : '';
@@ -123,7 +126,10 @@ export async function conclude(
   }
 }
 
-/** The children of a failed run go on, because a retry would wait for them again. Its report is part of the commit. */
+/**
+ * Marks a run as failed, and plans its report in the same commit. Its children continue, because a retry
+ * would wait for them again.
+ */
 export function failRun(
   context: WorkerContext,
   edit: RunEdit,
@@ -151,7 +157,7 @@ function endRun(
   return ended;
 }
 
-/** A failed run is a failed job too, so that the alerts and tools of the queues see it. */
+/** Fails the job of a failed run, so that the alerts and tools of the queues see the failure. */
 export async function bury(job: Job<RunJob>, { error }: Head): Promise<void> {
   await job.fail(describeFailure(error!), { final: true }).catch((cause: unknown) => {
     throw new RunLost(cause);

@@ -6,7 +6,7 @@ import type { WorkerContext } from '../context.ts';
 import { type Journal, RunLost } from '../execution/journal.ts';
 import type { Step } from '../steps/step.ts';
 
-/** A stream of events that the run does not wait for must not keep it from ending. */
+/** Limits the retries, so that a stream of events that the run does not wait for cannot keep it from ending. */
 const MAX_TRIES = 10;
 
 /**
@@ -59,7 +59,10 @@ export async function endUnlessEventCame(
   onError(new CordwoodError('CONFLICT', message), { id });
 }
 
-/** An event that had missed a deadline before the worker loaded the run stays late. A timeout of 0 is no deadline. */
+/**
+ * Whether an event should restart a wait that has timed out. An event that had missed a deadline before the
+ * worker loaded the run stays late. A timeout of 0 is no deadline.
+ */
 function isFor(
   { record }: Step,
   { revision, value: { event } }: Entry<Message>,

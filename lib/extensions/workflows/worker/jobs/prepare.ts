@@ -46,7 +46,7 @@ async function adopt(context: WorkerContext, journal: Journal, head: Head): Prom
     const verdict = await journal.insist(() => verdictOn(context, journal.id));
     if (verdict === undefined || verdict.hold !== undefined) return false;
     ({ adoption } = verdict);
-    // The code stands at a step with `added: true`, behind which it may still need an adoption.
+    // The code is blocked at a step with `added: true`, after which it may still need an adoption.
     if (adoption === undefined && verdict.added?.size) return false;
   }
   await waive(journal, adoption?.waived ?? []);
@@ -64,9 +64,11 @@ async function clearRoundOf({ store }: WorkerContext, journal: Journal, place: s
 }
 
 async function prepareRetry(context: WorkerContext, journal: Journal, head: Head): Promise<Preparation> {
-  // These records may be the only evidence that code with the version 0 has worked on the run.
+  // Store the version first, because the retry deletes records that may be the only evidence that version 0
+  // has worked on the run.
   if (head.version === undefined && journal.steps > 0) return change(journal, head, { version: 0 });
-  // The retry deletes the records of failed steps, and with them the evidence that a new step was added before them.
+  // Check the code first. The retry deletes the records of failed steps, and with them the evidence that a
+  // new step was added before them.
   const found = journal.isResumed ? undefined : await findHold(context, journal);
   if (found?.missed !== undefined) return { ...found, retryFrom: head.retryFrom };
   await waive(journal, followersOf(journal, head.retrySteps));
@@ -81,7 +83,8 @@ async function prepareUndo({ store }: WorkerContext, journal: Journal, head: Hea
 }
 
 async function prepareResumption(context: WorkerContext, journal: Journal, head: Head): Promise<'changed'> {
-  // During a rollout, this worker may lack other steps than the operator has seen.
+  // Waive steps only if the hold is the one that the operator saw. During a rollout, this worker's code may
+  // lack other steps.
   const found = head.resumedAt === undefined ? undefined : await findHold(context, journal);
   if (found?.step === head.resumedAt) await waive(journal, found?.missed ?? []);
   return change(journal, head, { isResumed: undefined, resumedAt: undefined });
@@ -91,7 +94,8 @@ async function prepareResumption(context: WorkerContext, journal: Journal, head:
 async function updateHead(context: WorkerContext, journal: Journal, head: Head): Promise<Preparation> {
   const { definition } = context;
   const highest = Math.max(head.version ?? 0, definition.version);
-  // Not the first version: after a rollback, the older code takes its own course with the run.
+  // Track the lowest version rather than the first, because after a rollback the older code takes its own
+  // path through the run.
   const lowest = journal.lowestVersionWith(definition.version);
   const acceptedVersion = head.acceptedVersion === definition.version ? definition.version : undefined;
   const hasVersions =
@@ -100,7 +104,8 @@ async function updateHead(context: WorkerContext, journal: Journal, head: Head):
     highest === (head.version ?? 0) &&
     lowest === lowestVersionOf(head) &&
     acceptedVersion === head.acceptedVersion;
-  // Code that does not fit must leave the versions alone: the right code would branch on them when it comes back.
+  // Code that does not fit must leave the versions alone: the right code would branch on the wrong versions
+  // once it is deployed.
   const hold =
     head.held !== undefined || (!hasVersions && journal.steps > 0)
       ? await findHold(context, journal)
@@ -138,7 +143,10 @@ function isNamed(names: readonly string[], place: string, record: StepRecord): b
   return namesOf(place, record).some((name) => names.includes(name));
 }
 
-/** Returns the places of the steps that began after one of these had failed. Once it succeeds, the code may not come to them. */
+/**
+ * Returns the places of the steps that began after one of these had failed. Once it succeeds, the code may
+ * not reach them.
+ */
 function followersOf({ records }: Journal, names: readonly string[] = []): string[] {
   const first = [...records]
     .filter(([place, record]) => hasFailed(record) && isNamed(names, place, record))
@@ -146,7 +154,7 @@ function followersOf({ records }: Journal, names: readonly string[] = []): strin
   return [...records].filter(([, { after = 0 }]) => after >= first).map(([place]) => place);
 }
 
-/** Their results stay, for code that comes to these steps after all. */
+/** Marks steps as waived. Their results are kept, in case later code reaches them after all. */
 async function waive(journal: Journal, places: readonly string[]): Promise<void> {
   const put = (place: string): Promise<void> =>
     journal.put(
@@ -158,15 +166,17 @@ async function waive(journal: Journal, places: readonly string[]): Promise<void>
 }
 
 async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
-  // The losers of a race begin nothing again, and a replay must give them the failures that they had got.
+  // Do not reset the losers of a race. They never run again, and a replay must give them the same failures.
   const lost = new Set([...journal.records.values()].flatMap((record) => record.lost ?? []));
-  // A wait that began again at an earlier place would miss the event that the later one has got.
+  // Do not reset a wait that another with its name has followed. It would miss the event that the later wait
+  // has received.
   const isFollowed = (place: string): boolean => journal.records.has(nextPlace(place));
   const isReset = ([place, record]: [string, StepRecord]): boolean =>
     hasFailed(record) &&
     !lost.has(place) &&
     ((record.order! >= retryFrom && !isFollowed(place)) || isNamed(retrySteps, place, record));
-  // The code may have answered a failure that stays by undoing the work of the children that it had begun before.
+  // Do not retry children that began before a failure that stays, because the code may have reacted to it by
+  // undoing their work.
   const lastKept = [...journal.records]
     .filter((entry) => hasFailed(entry[1]) && !isReset(entry))
     .reduce((last, [, { order }]) => Math.max(last, order!), 0);

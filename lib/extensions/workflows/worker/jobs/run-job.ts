@@ -42,7 +42,7 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
   try {
     await advanceRun(context, journal);
   } catch (error) {
-    // Data that cannot be read may come back with a file or a member.
+    // Postpone instead of failing, because unreadable data may return when a file or a member does.
     if (!hasCode(error, 'DATA_LOST', 'BUSY', 'TIMEOUT')) throw error;
     await postpone(context, job, error);
   }
@@ -59,11 +59,11 @@ async function advanceRun(context: WorkerContext, journal: Journal): Promise<voi
     journal.isResumed ||= head?.isResumed === true;
     if (head !== undefined && !isKnownFormat(head.format)) return job.giveBack(NEWER_FORMAT_MS);
     if (isFirst) await journal.checkUnstarted(context.definition.version);
-    // If its entry in the lists is lost too, nothing else tells of it.
+    // Report the missing head here. If the run's entry in the lists is lost too, nothing else would.
     if (head === undefined && job.value.isParked === true)
       context.onError(onlyJobLeft(store.workflow, id), { id });
     if (head?.state === 'failed' && head.failedJob === undefined) {
-      // It has been restored from a backup, and no alert would know of it.
+      // The failed run was restored from a backup. Fail this job, or no alert would show the failure.
       await journal.changeHead((edit) => edit.replaceHead(head, { ...head, failedJob: job.id }));
       return bury(job, head);
     }
@@ -119,7 +119,10 @@ async function stopLost(context: WorkerContext, journal: Journal): Promise<void>
   return bury(job, { ...head!, error });
 }
 
-/** If a worker dies just before it fails the job, a wake-up that has come meanwhile replaces that. */
+/**
+ * Whether a failed run's job is gone. If a worker dies just before it fails the job, a pending wake-up
+ * replaces the job.
+ */
 async function hasLostItsJob(journal: Journal, { failedJob: id }: Head): Promise<boolean> {
   if (id === undefined) return false;
   const { calls, name } = journal.store;
@@ -128,7 +131,10 @@ async function hasLostItsJob(journal: Journal, { failedJob: id }: Head): Promise
   return (await journal.insist(read)) === undefined;
 }
 
-/** Returns the failure of a run whose input does not fit; null if it does. A new schema leaves runs alone that have begun. */
+/**
+ * Returns the ending of a run whose input does not fit the schema; null if it does. Runs that have steps are
+ * not checked.
+ */
 async function checkInput(
   { definition: { schema, label } }: WorkerContext,
   journal: Journal,

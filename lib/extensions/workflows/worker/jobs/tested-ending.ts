@@ -7,7 +7,10 @@ import { divergence } from '../replay/hold.ts';
 import { StoredRun } from '../replay/stored-run.ts';
 import { runDry } from '../execution/run-dry.ts';
 
-/** On a test node with `replayWorkflows`: replays what an execution has stored, and fails the run unless that goes the same way. */
+/**
+ * On a test node with `replayWorkflows`: replays what an execution has stored, and fails the run unless the
+ * replay takes the same path.
+ */
 export async function testedEnding(
   check: ReplayCheck,
   { definition, journal, course }: Execution,

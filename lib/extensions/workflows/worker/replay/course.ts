@@ -13,18 +13,18 @@ export function hasEffect(place: string): boolean {
   return kind === 'step' || kind === 'child';
 }
 
-/** Compares how far the code has come in a replay with how far the run had come before. */
+/** Compares the steps that the code reaches in a replay with those that the run reached before. */
 export class Course {
   readonly #unasked: ReadonlyMap<string, StepRecord>;
   readonly #isExcused: (place: string, record: StepRecord) => boolean;
   /** Where the run was: at the steps that wait, or else at those that began last. */
   readonly #front: string[] = [];
-  /** By the order of a result: a step that began after it, and whose own result the code has got. */
+  /** By the order of a result: a step that began after it, and whose own result the code has received. */
   readonly #followers = new Map<number, string>();
   /** False once steps have been added or waived, which changes the order among parallel branches. */
   #isInOrder = true;
 
-  /** `unasked`: the records of the run, from which the replay removes those that the code comes to. */
+  /** `unasked`: the records of the run, from which the replay removes those that the code reaches. */
   constructor(
     unasked: ReadonlyMap<string, StepRecord>,
     isExcused: (place: string, record: StepRecord) => boolean,
@@ -43,18 +43,18 @@ export class Course {
     }
   }
 
-  /** Whether the code has come to every step of the journal. */
+  /** Whether the code has reached every step of the journal. */
   get isComplete(): boolean {
     for (const place of this.#unasked.keys()) if (this.#isMissed(place)) return false;
     return true;
   }
 
-  /** Whether the code has come to where the run was, although it may have skipped steps on its way. */
+  /** Whether the code has reached the point where the run was, although it may have skipped steps on its way. */
   get isAtFront(): boolean {
     return !this.#front.some((place) => this.#isMissed(place));
   }
 
-  /** The places that the code has not come to, the earliest first. */
+  /** The places that the code has not reached, the earliest first. */
   get missed(): string[] {
     return [...this.#unasked]
       .filter(([place]) => this.#isMissed(place))
@@ -68,7 +68,10 @@ export class Course {
     else if (after !== undefined) this.#followers.set(after, step.place);
   }
 
-  /** Returns a step that followed this record in the run, although the code has got its result already. */
+  /**
+   * Returns a step that followed this record in the run, although the code has already received that step's
+   * result.
+   */
   followerOf({ order }: StepRecord): string | undefined {
     return this.#isInOrder && order !== undefined ? this.#followers.get(order) : undefined;
   }

@@ -7,7 +7,10 @@ import { opaque } from './placeholders.ts';
 import { type Call, type Deferred, Replay } from './replay.ts';
 import type { StoredRun } from './stored-run.ts';
 
-/** Placeholders can keep a loop going forever, so they are given this often, and twice more for each stored step. */
+/**
+ * Placeholders can keep a loop going forever, so they are limited to this many rounds, plus two for each
+ * stored step.
+ */
 const MIN_ROUNDS = 100;
 /** The value in the record of a step that gets a placeholder. */
 const UNKNOWN = Symbol('unknown');
@@ -15,13 +18,13 @@ const BLOCKED: Ending = { kind: 'parked', runAt: Infinity, unsaved: [] };
 
 /** A replay that calls no step and stores nothing. If the code fits the journal and does not end, it ends as `parked`. */
 export class DryRun extends Replay {
-  /** The steps at which the code stands. */
+  /** The steps at which the code is blocked. */
   deferred: Deferred[] = [];
-  /** The places at which it has stood before it had come to all stored steps. */
+  /** The places at which the code was blocked before it had reached all stored steps. */
   readonly early: Set<string> = new Set();
-  /** The places of the new steps that it has passed although they lack `added: true`. */
+  /** The places of the new steps that the dry run has passed although they lack `added: true`. */
   readonly undeclared: string[] = [];
-  /** Whether it passes every new step, so that a report can name them all. */
+  /** Whether the dry run passes every new step, so that a report can name them all. */
   readonly #looksAhead: boolean;
   #roundsLeft: number;
   #wouldWrite = false;
@@ -35,7 +38,7 @@ export class DryRun extends Replay {
 
   /** Whether the code waits for just what the journal says, so that a worker would only park the run again. */
   get isAtRest(): boolean {
-    // Parking it once more records its frontier.
+    // A run without a frontier is not at rest, because parking it once more records one.
     if (this.journal.frontier < 0) return false;
     const isAsStored = ({ step: { record }, call: { events } }: Deferred): boolean =>
       record?.state === 'waiting' &&
@@ -114,7 +117,7 @@ export class DryRun extends Replay {
   }
 }
 
-/** Whether the code stands at a step with `added: true`, and at no new one without it. */
+/** Whether the code is blocked at a step with `added: true`, and at no new one without it. */
 function areDeclared(deferred: readonly Deferred[]): boolean {
   const others = deferred.filter(({ call }) => call.added !== true);
   return others.length < deferred.length && others.every(({ step }) => step.record !== undefined);

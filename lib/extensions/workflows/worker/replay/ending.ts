@@ -18,11 +18,11 @@ export type Ending =
       readonly kind: 'failed';
       readonly error: unknown;
       readonly retryFrom: number;
-      /** If a retry would repeat no step: the failed steps that the code has got over. */
+      /** If a retry would repeat no step: the failed steps that the code has continued past. */
       readonly deadEnd?: readonly string[] | undefined;
     }
   | { readonly kind: 'continued'; readonly input: unknown; readonly unread?: readonly Message[] }
-  /** All its branches wait. The records of `unsaved` must be stored with that. */
+  /** All branches of the run wait. The records of `unsaved` must be stored when it is parked. */
   | {
       readonly kind: 'parked';
       readonly runAt: number;
@@ -30,10 +30,10 @@ export type Ending =
       /** The `order` of the run's `Frontier`. Set only if every step that the code has begun has a record. */
       readonly frontier?: number | undefined;
     }
-  /** The worker cannot go on, for a reason that is not the run's. */
+  /** The worker cannot continue, for a reason that has nothing to do with the run. */
   | { readonly kind: 'broken'; readonly error: unknown };
 
-/** So long may code hold its slot while no step runs or waits. What it awaits then may never settle. */
+/** How long code may hold its slot while no step runs or waits. Whatever it awaits may never settle. */
 export const MAX_STALL_MS = 10_000;
 
 /** As `retryFrom`: no failed step is repeated. */
@@ -69,7 +69,7 @@ export async function storable({ schema, label }: Definition, ending: Ending): P
 }
 
 function checkValue(what: string, value: unknown): void {
-  // Within a record, it lies one level deeper.
+  // Wrap the value in an array, because it is nested one level deeper inside a record.
   if (encodeValue([value]).length > MAX_VALUE_BYTES) checkSize(what, encodeValue(value), MAX_VALUE_BYTES);
 }
 

@@ -4,7 +4,7 @@ import { failureOf, StepError } from '../../errors.ts';
 import { type Held, parsePlace } from '../../layout.ts';
 import { describePlace } from './course.ts';
 
-/** Why a run must not go on with the code that a worker has. */
+/** Why a run must not continue with the code that a worker has. */
 export interface Hold {
   readonly kind: 'held';
   readonly reason: string;
@@ -39,7 +39,10 @@ export function isIntended(error: unknown): boolean {
   return error instanceof StepError || isUnrecoverable(error);
 }
 
-/** Whether the function of a step has thrown what JavaScript throws at a bug. The `TypeError` of `fetch` has a cause. */
+/**
+ * Whether the function of a step has thrown an error that indicates a bug. The `TypeError` of `fetch` is
+ * excluded by its `cause`.
+ */
 export function isBug(error: unknown): boolean {
   if (error instanceof AggregateError) return (error.errors as unknown[]).some(isPlainBug);
   return isPlainBug(error);
@@ -55,7 +58,7 @@ function differing(difference: string, advice: string): Pick<Hold, 'kind' | 'rea
   return { kind: 'held', reason: `${difference}. ${advice}`, difference };
 }
 
-/** `action`: what the code does instead of coming to the first of the `missed` places. */
+/** `action`: what the code does instead of reaching the first of the `missed` places. */
 export function divergence(action: string, missed: readonly string[]): Hold {
   const hold = differing(
     `the journal has ${describePlace(missed[0]!)}, but the code skips it and ${action}`,
@@ -65,7 +68,10 @@ export function divergence(action: string, missed: readonly string[]): Hold {
   return { ...hold, step: parsePlace(missed[0]!).name, missed };
 }
 
-/** `next`: a place that the run had come to, and the code has not. `last`: the place of the last result that the code has got. */
+/**
+ * `next`: a place that the run had reached, and the code has not. `last`: the place of the last result that
+ * the code has received.
+ */
 export function thrownBy(error: unknown, next: string | undefined, last: string | undefined): Hold {
   const place = next ?? last;
   const where =
@@ -99,7 +105,7 @@ export function undeclaredAdditions(places: readonly string[]): Hold {
   return { ...hold, reason, step: parsePlace(places[0]!).name };
 }
 
-/** It has no `missed` places, so `resume` does not release it. */
+/** The hold has no `missed` places, so `resume` does not release it. */
 export function hidesUndoing(step: string): Hold {
   const hold = differing(
     `the run is cancelled, so its code stops at the new step ${JSON.stringify(step)}, and would miss any onCancel after that step`,

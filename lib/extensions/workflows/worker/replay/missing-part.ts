@@ -10,7 +10,8 @@ export function missingPart(keys: RunKeys, head: Head, range: Page): string | un
     // A later page may show a message whose mark had not come when the first was read.
     if (revision > range.revision) continue;
     const isMark = key.startsWith(keys.marks);
-    // The run was started again, and would take over what is left of the first one.
+    // A mark with another nonce means that the run was started again, and would inherit what is left of the
+    // first run.
     if (isMark && value !== undefined && value !== head.nonce) return 'its first record';
     const part = isMark ? keys.range + key.slice(keys.marks.length) : key;
     // A missing mark counts too: its neighbours may be gone together with their records.

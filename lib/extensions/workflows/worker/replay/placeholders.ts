@@ -1,4 +1,4 @@
-/** Code that follows links, as in `while (page.next)`, must come to an end. */
+/** Limits the depth of a placeholder, so that code that follows links, as in `while (page.next)`, ends. */
 const MAX_DEPTH = 6;
 
 /** A value that has every property and method, and is an empty list. Awaiting it or passing it on does not read it. */

@@ -39,7 +39,10 @@ export interface Call<Result = unknown> {
   readonly resume: (step: Step) => void;
 }
 
-/** A step that must not go on until it is known that the code fits the journal. For a race, `resume` stores its winner. */
+/**
+ * A step that must not continue until it is known that the code fits the journal. For a race, `resume` stores
+ * its winner.
+ */
 export interface Deferred {
   readonly step: Step;
   readonly call: Pick<Call, 'kind' | 'added' | 'events' | 'resume'>;
@@ -73,7 +76,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected isTurnDue = false;
   readonly #unread = new UnreadEvents(this.branches);
   readonly #added: AddedSteps;
-  /** The steps and children whose results the code has not got. */
+  /** The steps and children whose results the code has not received yet. */
   readonly #open = new Set<Step>();
   /** See `Ending`. */
   readonly #timeouts: Step[] = [];
@@ -81,10 +84,13 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   #stoppedAtNew: string | undefined;
   #onEnd!: (ending: Ending) => void;
   #lastPlace: string | undefined;
-  /** The order of the last result that the code has got, and of the last one before it asked for another step. */
+  /**
+   * The order of the last result that the code has received, and of the last one before it asked for another
+   * step.
+   */
   #lastOrder = 0;
   #survivedOrder = 0;
-  /** The order of the last failure that the code has got, and the names of the first ones. */
+  /** The order of the last failure that the code has received, and the names of the first ones. */
   #failedOrder = 0;
   readonly #failedNames: string[] = [];
 
@@ -105,12 +111,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     );
   }
 
-  /** Lets a step go on, now or once the code has proved to fit. */
+  /** Lets a step continue, now or once the code has proved to fit. */
   abstract admit(step: Step, call: Deferred['call']): void;
   /** Stores a record, and then gives it to its turn. */
   abstract save(step: Step, record: StepRecord, turn?: Turn, messageKey?: string): void;
   protected abstract abandonChild(place: string, record: StepRecord): void;
-  /** Called when the code has got all results that there are. */
+  /** Called when the code has received all available results. */
   protected abstract whenBlocked(): void;
   /** Called when the code asks for a step, and with the step when it gets a result. */
   protected abstract noteActivity(ended?: Step): void;
@@ -122,7 +128,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return this.ending === undefined;
   }
 
-  /** The place of a step or child whose result the code has not got. */
+  /** The place of a step or child whose result the code has not received yet. */
   get openPlace(): string | undefined {
     for (const step of this.#open) if (!hasLost(step)) return step.place;
     return undefined;
@@ -135,7 +141,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
         if (this.undoing === undefined) this.conclude({ kind: 'done', result, timeouts: this.#timeouts });
       },
       (error: unknown) => {
-        // A cancelled run is undone also if it had failed.
+        // A cancelled run is undone even if its code fails.
         if (this.undoing === undefined || this.holdFor(error) !== undefined) this.fail(error);
         else this.undoing.noteThrow();
       },
@@ -207,7 +213,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return follower === undefined ? undefined : reordered(place, follower);
   }
 
-  /** A timeout that is added to a pending wait would, for example, cancel every order that has already waited longer. */
+  /**
+   * Whether the code changes a pending wait without declaring it. A timeout that is added to a pending wait
+   * would, for example, cancel every order that has already waited longer.
+   */
   #changesWaitUndeclared({ events, added, formerly }: Call, record: StepRecord | undefined): boolean {
     if (events === undefined || record?.state !== 'waiting') return false;
     if (added === true || formerly !== undefined || this.journal.isResumed) return false;
@@ -225,7 +234,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return new Promise(() => undefined);
   }
 
-  /** A wait stays at its old place only in the runs that have it there, since its event is never received twice. */
+  /**
+   * Returns the name under which a step is stored. A wait stays at its old place only in the runs that have
+   * it there, since its event is never received twice.
+   */
   #storedName({ kind, name, formerly }: Call): string {
     if (kind !== 'event') return this.names.storedAs(kind, name, formerly);
     if (formerly === undefined) return name;
@@ -313,7 +325,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     else this.end(open === undefined ? ending : unawaited(open));
   }
 
-  /** Returns the hold for an error of the code; undefined if the error may take its course. */
+  /** Returns the hold for an error of the code; undefined if the error needs no hold. */
   holdFor(error: unknown): Hold | undefined {
     const { course } = this;
     const isEarly = !course.isComplete;
@@ -331,7 +343,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.end(this.holdFor(error) ?? { kind: 'failed', error, retryFrom: this.#survived + 1, deadEnd });
   }
 
-  /** Changed code may not come as far as earlier code has, whose refund still counts. */
+  /**
+   * The highest order after which a step has begun. Stored steps count too, because earlier code may have
+   * gone further and made a refund.
+   */
   get #survived(): number {
     return Math.max(this.#survivedOrder, this.results.survived);
   }
@@ -342,7 +357,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.wake();
   }
 
-  /** Says where the code parts from the journal, which it does not fit. */
+  /** Returns the hold that says where the code diverges from the journal. */
   protected divergenceAt(deferred: readonly Deferred[]): Hold {
     const fresh = deferred.filter((one) => one.step.record === undefined);
     const { step } = fresh.find(({ call }) => call.added !== true) ?? fresh[0] ?? deferred[0]!;
@@ -396,7 +411,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     step.handOver(record);
   }
 
-  /** Code that has not come as far as the run would undo too little. */
+  /**
+   * Starts the undoing, or holds the run if the code has not reached all stored steps, because it would then
+   * undo too little.
+   */
   #undo(undoing: Undoing): void {
     const hiding = this.course.isComplete ? undefined : this.#stoppedAtNew;
     if (!this.definition.undoesOnCancel)
@@ -426,7 +444,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const held = this.#added.release();
     if (held !== undefined) for (const { step, record } of held) this.results.add(step, record!);
     let turn = this.results.next();
-    // A race counts on its branches having got all results up to the one that decides it.
+    // Never hold back the result of a race's branch. A race relies on its branches receiving all results up
+    // to the one that decides it.
     while (turn !== undefined && turn.step.branch === undefined && this.#added.hold(turn))
       turn = this.results.next();
     return turn;

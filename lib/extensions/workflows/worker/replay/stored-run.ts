@@ -15,7 +15,7 @@ import {
 } from '../../layout.ts';
 import { missingPart } from './missing-part.ts';
 
-/** About what a mark takes in a list, besides its key. */
+/** The approximate size of a mark in a list, excluding its key. */
 const MARK_BYTES = 22;
 
 /** What a run's job shows: its value, and whether it `isUntaken`. */
@@ -53,9 +53,9 @@ export class StoredRun {
   /** The number and size of all records. */
   steps = 0;
   bytes = 0;
-  /** The children that it has not heard from. */
+  /** The number of children whose outcome the run has not received. */
   openChildren = 0;
-  /** Whether an operator has just let it go on. */
+  /** Whether an operator has just resumed the run. */
   isResumed = false;
   /** True only if `checkUnstarted` has found that no code has run in the current round. */
   #isUnstarted = false;
@@ -74,7 +74,7 @@ export class StoredRun {
     if (head?.state !== 'running' || !isKnownFormat(head.format) || missing !== undefined) return undefined;
     // Otherwise a changed wait, which the resume accepts, would hide the skipped steps that it must waive.
     run.isResumed = head.isResumed === true;
-    // A long journal is removed only after `continueAsNew`.
+    // Ignore the records of earlier rounds. A long journal is removed only some time after `continueAsNew`.
     for (const place of records.keys()) if (!place.startsWith(`${head.round ?? 0}/`)) records.delete(place);
     if (records.size < run.steps) [run.steps, run.bytes] = [records.size, 0];
     return run;
@@ -122,7 +122,7 @@ export class StoredRun {
   protected async readJob(query?: QueryOptions): Promise<JobEvidence | undefined> {
     const jobs = await jobsOfRun(this.store.calls, this.store.name, this.id, query).catch(
       (error: unknown) => {
-        // `check` needs no more than the permission to read the journal.
+        // Ignore these errors, so that `check` needs only the permission to read the journal.
         if (hasCode(error, 'UNAUTHORIZED', 'NOT_FOUND')) return [];
         throw error;
       },

@@ -10,7 +10,10 @@ export class Undoing {
   /** The results from this order on belong to those functions. */
   readonly from: number;
   hasBegun = false;
-  /** The steps that the code has come to before. If it was refunding already, a handler finds that refund by its name. */
+  /**
+   * The steps that the code reached before the undoing began. If it was refunding already, a handler finds
+   * that refund by its name.
+   */
   readonly passed: Map<string, StepRecord> = new Map();
   readonly #handlers: (() => unknown)[] = [];
   readonly #isResumed: boolean;
@@ -61,7 +64,7 @@ export class Undoing {
     };
   }
 
-  /** Notes a step that the code has come to, and returns whether it must stay there. */
+  /** Notes a step that the code has reached, and returns whether it must stay there. */
   stops(kind: StepKind, place: string, record: StepRecord | undefined): boolean {
     if (this.hasBegun) return false;
     if (record !== undefined) this.passed.set(place, record);
@@ -72,7 +75,7 @@ export class Undoing {
     return kind !== 'race' && (record?.order ?? Infinity) >= this.from;
   }
 
-  /** Whether the code need not come to this record, or not yet. */
+  /** Whether the code need not reach this record, or not yet. */
   excuses(place: string, { after = 0 }: StepRecord): boolean {
     return this.passed.has(place) || (!this.hasBegun && after >= this.from);
   }

@@ -4,7 +4,10 @@ import type { Step } from './step.ts';
 
 /** A branch calls the `run` of the code around it, so only its context tells whose step that is. */
 const current = new AsyncLocalStorage<Branch | undefined>();
-/** Before Node.js 24, `AsyncLocalStorage` slows down every promise of the process. So it is on only while these use it. */
+/**
+ * How many replays use `current`. Before Node.js 24, `AsyncLocalStorage` slows down every promise of the
+ * process. So it is on only while this is above 0.
+ */
 let users = 0;
 
 /** How far the losers of a decided race have come. */
@@ -35,7 +38,7 @@ export class Past {
     return place;
   }
 
-  /** Whether the code had got this result when the race was decided. */
+  /** Whether the code had received this result when the race was decided. */
   hasGot(record: StepRecord | undefined): boolean {
     return (record?.order ?? Infinity) <= this.#order;
   }
@@ -51,7 +54,7 @@ export class Branch {
   /** Set if it has lost in an earlier execution. */
   readonly past: Past | undefined;
   readonly #outer: Branch | undefined;
-  /** Once another branch has won: resolves when that is stored. */
+  /** Set once another branch has won. Resolves when the winner is stored. */
   #defeat: Promise<unknown> | undefined;
 
   constructor(owner: Branches, outer: Branch | undefined, past?: Past) {

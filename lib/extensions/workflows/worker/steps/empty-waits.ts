@@ -31,7 +31,10 @@ export class EmptyWaits {
     return true;
   }
 
-  /** No other wait may take over such a timeout: a replay would stop at the gap, and miss the event behind it. */
+  /**
+   * Whether a wait has passed over this timeout. No other wait may take over such a timeout: a replay would
+   * stop at the gap, and miss the event behind it.
+   */
   isPassed(place: string): boolean {
     return this.#passed.has(place);
   }

@@ -27,7 +27,7 @@ export class StepNames {
   readonly #lost = new Map<string, boolean>();
   readonly #empty: EmptyWaits;
   readonly #unasked: ReadonlyMap<string, StepRecord>;
-  /** By the kind and the new name of each renamed step in the journal: the name in its place. */
+  /** Maps the kind and the new name of each renamed step in the journal to the name in its place. */
   #renamed: Map<string, string> | undefined;
 
   constructor(round: number, unasked: ReadonlyMap<string, StepRecord>) {
@@ -82,7 +82,10 @@ export class StepNames {
     return placeOf(this.#round, kind, this.#counts.get(`${kind}/${name}`) ?? 0, name);
   }
 
-  /** Lets the undoing of a run use the names of its steps again. Waits go on counting, since each has had its own event. */
+  /**
+   * Lets the undoing of a run use the names of its steps again. Waits keep their counts, since each has had
+   * its own event.
+   */
   reopen(): void {
     this.#waits.clear();
     for (const key of this.#counts.keys()) if (!key.startsWith('event/')) this.#counts.delete(key);
@@ -105,7 +108,7 @@ export class StepNames {
     return this.isLost(place) || this.#empty.isPassed(place);
   }
 
-  /** Called when the code has got the result of a step, or no longer waits for it. */
+  /** Called when the code has received the result of a step, or no longer waits for it. */
   close({ name, place }: Step): void {
     const wait = this.#waits.get(name);
     if (wait?.open === place) wait.open = undefined;

@@ -12,15 +12,18 @@ export interface Step {
         add(place: string): void;
       }
     | undefined;
-  /** For its record. */
+  /** `after`, `since` and `renamed` are copied into the step's record: see `StepRecord`. */
   readonly after: number;
   readonly since: number | undefined;
   readonly renamed?: string | undefined;
   /** What is stored, or is about to be; undefined at first. */
   record: StepRecord | undefined;
-  /** Its write that is under way. The next one follows it, so that a repeat of the first cannot undo the second. */
+  /**
+   * The step's pending write. The next write waits for it, so that a retry of the first cannot overwrite the
+   * second.
+   */
   saving: Promise<unknown> | undefined;
-  /** Settles the promise that the code has got. */
+  /** Settles the promise that the code has received. */
   readonly handOver: (record: StepRecord) => void;
 }
 
@@ -57,13 +60,14 @@ export function hasLost({ branch }: Step): boolean {
 }
 
 /**
- * The results that the code has asked for, and has not got yet. They are handed over strictly by their `order`, both the
- * first time and in a replay. Otherwise a race that the fast step has won would later go to the one that is listed first.
+ * The results that the code has asked for, and has not received yet. They are handed over strictly by their
+ * `order`, both the first time and in a replay. Otherwise a race that the fast step has won would later go to
+ * the one that is listed first.
  */
 export class ResultOrder {
   /** The highest order after which a stored step has begun. */
   readonly survived: number = 0;
-  /** The lowest order is the last. */
+  /** Sorted by descending order, so that the next turn is the last element. */
   readonly #turns: Turn[] = [];
   #highest: number;
 

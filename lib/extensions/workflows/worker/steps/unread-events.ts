@@ -89,7 +89,10 @@ export class UnreadEvents {
   }
 }
 
-/** The function may have noted the event, or may only have returned it to a branch that had lost. */
+/**
+ * Only warns, because the awaiting function may have used the event, or may only have returned it to a branch
+ * that had lost.
+ */
 function warnOfOutlived(wait: string): void {
   warnOnce(
     'CORDWOOD_WORKFLOW_EVENT',

@@ -7,7 +7,10 @@ import { awaitsChild, LOST_NONCE, RunKeys, type StepRecord } from '../../layout.
 
 /* A child tells its parent of its end only once. A parent that is restored to an earlier time would wait for that forever. */
 
-/** Gives a run the ends of the children that it waits for. Resolves to an error if one of them is gone, or has lost data. */
+/**
+ * Delivers to a run the outcomes of the children that it waits for. Resolves to an error if one of them is
+ * gone, or has lost data.
+ */
 export async function rejoinChildren(store: RunStore, id: string): Promise<CordwoodError | undefined> {
   const { head } = await store.head(id, new RunKeys(id));
   if (head === undefined) return undefined;
@@ -16,7 +19,8 @@ export async function rejoinChildren(store: RunStore, id: string): Promise<Cordw
     const gone = await Promise.all(children.map(({ parent }) => rejoin(store, id, parent.place)));
     missing ??= gone.find((child) => child !== undefined);
   }
-  // Starting it again would repeat finished steps, and its own restore may be under way.
+  // Report a missing child instead of starting it again, which would repeat finished steps. Its own restore
+  // may be under way.
   return (
     missing &&
     new CordwoodError(
@@ -42,7 +46,8 @@ function rejoin(store: RunStore, id: string, place: string): Promise<StepRecord[
     const child = new RunEdit(attempt, record.child!.workflow, record.child!.id);
     const parent = { workflow: store.workflow, id, nonce: head.nonce, place };
     let own = await child.readAnyHead();
-    // The head that stands in for a lost one learns here whom to tell of a cancellation.
+    // Store the parent in the head that replaces a lost one, so that the parent is told if the child is
+    // cancelled.
     if (own?.nonce === LOST_NONCE && own.parent === undefined && own.isRemoved !== true)
       child.map.put(child.keys.head, (own = { ...own, parent }));
     if (!isChildOf(own, parent) || (own!.isLost === true && own!.state !== 'cancelled')) return record.child;

@@ -32,14 +32,14 @@ import type { Hold } from '../replay/hold.ts';
 import { rejoinChildren } from './restored-parents.ts';
 import { wakeRuns } from '../deployment/wake-runs.ts';
 
-/* What the workers of a workflow do besides carrying out its code. */
+/* What the workers of a workflow do besides executing its code. */
 
 const NEWER_FORMAT_MS = 5000;
 const REPORT_AGAIN_MS = 30_000;
-/** How often a child that is kept for its parent looks whether that has ended. */
+/** How often a child that is kept for its parent checks whether the parent has ended. */
 const KEPT_CHILD_MS = 86_400_000;
 
-/** No task fails permanently, whatever is wrong: without it, a parent would wait forever. */
+/** Handles an upkeep job. No task ever fails permanently, because a parent could then wait forever. */
 export async function handleUpkeep(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
   if (typeof (job.value as Partial<UpkeepJob> | null)?.task !== 'string') return;
   try {
@@ -124,8 +124,9 @@ async function close(
 }
 
 /**
- * Whether a retry of its parent would continue this child, or take the result that it has got since its failure. Without the
- * child, that would start a new one, whose steps have other keys: a card would be charged twice.
+ * Whether a retry of its parent would continue this child, or take the result that it has produced since its
+ * failure. Without the child, the retry would start a new one, whose steps have other keys: a card would be
+ * charged twice.
  */
 async function isNeededForRetry({ calls }: RunStore, id: string, head: Head): Promise<boolean> {
   const { parent, state } = head;
@@ -144,7 +145,8 @@ async function expire({ store }: WorkerContext, job: Job, { id, head, revision }
   // Whether a run that has lost data is given up or restored is for an operator to decide.
   const isUndecided = head.isLost === true && head.state === 'failed' && head.isRemoved !== true;
   if (isUndecided || (await isNeededForRetry(store, id, head))) return job.giveBack(KEPT_CHILD_MS);
-  // A failed run may have children, and the others may have more keys than a transaction can clear.
+  // Try one transaction first. `removeRun` handles a failed run, which may have children, and a run with more
+  // keys than a transaction can clear.
   const isRemoved =
     head.state !== 'failed' &&
     head.isRemoved !== true &&
