@@ -88,7 +88,7 @@ export class HttpAsker {
   }
 }
 
-/** Larger than any answer to a question about a node. */
+/** Larger than any answer to a query about a node. */
 const MAX_ANSWER_BYTES = 1 << 20;
 export const NO_NODE = 'is not a Cordwood node: use the client port of a node';
 

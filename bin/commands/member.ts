@@ -215,7 +215,7 @@ export function withAdmin<T>(options: ClusterOptions, work: (admin: ClusterAdmin
 }
 
 /**
- * Carries out one change and prints the result.
+ * Executes one change and prints the result.
  *
  * @param unchanged why there was nothing to do, if that is so; the message reveals a mistyped number
  */

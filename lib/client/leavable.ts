@@ -3,8 +3,8 @@ import { LinkedSignal } from './calls/linked-signal.ts';
 /**
  * Lets the user of an iterator leave it while it waits for the next item.
  *
- * An async generator carries out `return` only when it has its next item. So a program that no longer wants to hear of
- * changes would wait for one more, which may never come.
+ * An async generator executes `return` only when it has its next item. So a program that no longer wants to
+ * hear of changes would wait for one more, which may never come.
  *
  * @param leaving is aborted when the user leaves. The generator must then end, whatever it waits for
  */

@@ -5,9 +5,10 @@ import { faultOf } from './whose-fault.ts';
 const MAX_DEPTH = 4;
 
 /**
- * Whether a handler has failed because Cordwood could not serve it for now: there was no leader, something was full, a rate
- * held it back, its token was changed, or its lock lost. What a program has closed stays closed, so that is an outage only
- * if the worker `isStopping`, too: the next process will have it open.
+ * Whether a handler has failed because Cordwood was temporarily unable to serve it: there was no leader,
+ * something was full, a rate limit throttled it, its token was changed, or its lock was lost. `CLOSED` is
+ * permanent for this process, so it counts as an outage only if the worker `isStopping` too: the next process
+ * will have an open client.
  */
 export function isOutage(thrown: unknown, isStopping = true): boolean {
   return isCausedBy(thrown, (error) => {

@@ -9,7 +9,7 @@ const PAUSE_MS = 100;
  * - `CONNECTION_LOST`, `NO_LEADER`, `NOT_LEADER`, `SHUTTING_DOWN`, `BUSY`, `TIMEOUT`: a node was restarted while a
  *   worker waited for its next job.
  * - `OUTCOME_UNKNOWN`, `SESSION_EXPIRED`: a suspended machine woke up while the last acknowledgement was in flight.
- *   Sending it again shows whether it was carried out.
+ *   Sending it again shows whether it was applied.
  * - `SESSION_FULL`: the answers to many calls were in flight at the same time.
  * - `DISK_FULL`: the leader transfers leadership to a node that has space.
  * - `MEMORY_FULL`: other clients remove data, such as the workers of a queue.
@@ -31,12 +31,12 @@ const RETRYABLE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'TIMEOUT',
 ]);
 
-/** Errors that pass although their code does not say so. */
+/** Errors that are transient although their code does not say so. */
 const passing = new WeakSet<CordwoodError>();
 
 /**
- * Lets everything that lives long go on after this error: workers, cron jobs, locks and watches. That is for a login which
- * is refused while the token is being changed.
+ * Marks an error as transient, so that workers, cron jobs, locks and watches continue after it. This is for a
+ * login that is refused while the token is being changed.
  */
 export function markRetryable(error: CordwoodError): void {
   passing.add(error);

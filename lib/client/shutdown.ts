@@ -4,8 +4,8 @@ import type { PartCalls } from './part-calls.ts';
 
 export const CLOSE_GRACE_MS = 3000;
 /**
- * Handlers are told when this share of the grace period is left. At its start, that would break off every handler that has
- * passed its signal on, however little it had left to do.
+ * Handlers are interrupted when this share of the grace period is left. An interrupt at its start would abort
+ * every handler that has passed its signal on, however little it had left to do.
  */
 const SIGNAL_SHARE = 0.2;
 /** How long `close` waits for jobs to be given back. Without a majority, they stay taken until their leases end. */
@@ -22,9 +22,12 @@ export interface ClosableWorker {
   stopTaking(): void;
   /** Tells the handlers that they should end. */
   interrupt?(): void;
-  /** Gives back the jobs whose handlers still run. With `sparesTold`, it keeps those that have heard of the close. */
+  /**
+   * Gives back the jobs whose handlers still run. With `sparesTold`, it keeps the jobs whose handlers have
+   * been told of the close.
+   */
   giveBack(sparesTold: boolean): void;
-  /** Whether it has such a job. */
+  /** Whether it has a job whose handler has been told of the close. */
   hasTold?(): boolean;
   /** Called when the close waits no longer. */
   onClosed?(): void;
@@ -96,7 +99,8 @@ export class Shutdown {
       await this.#idleWithin(graceMs - lastMs);
     }
     worker.giveBack(false);
-    // A rate must not fail a report. Nor may that overtake the calls that wait, which its handler may have made.
+    // Keeps waiting while a rate limit throttles the client, so that no job report fails because of it. A
+    // report cannot overtake the queued calls, which its handler may have made.
     for (let mayWait = true; mayWait && !worker.isIdle();) {
       const wasHeldBack = this.#calls.isHeldBack?.() === true;
       await this.#idleWithin(GIVE_BACK_MS);

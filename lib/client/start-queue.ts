@@ -39,7 +39,10 @@ export class StartQueue<Item> {
     this.#items.push(item);
   }
 
-  /** Like `add` and `run`, if no other item can come before the event loop turns. By itself, it needs no round. */
+  /**
+   * Like `add` and `run`, if no other item can come before the event loop turns. A single item needs no
+   * round.
+   */
   runOnly(item: Item): void {
     if (this.#items.length === 0) inEmptyContext(() => this.#start(item, performance.now()));
     else {
@@ -91,7 +94,8 @@ export class StartQueue<Item> {
     this.#perRound = Math.max(1, Math.floor((this.#inRound * TURN_MS) / tookMs));
     this.#inRound = 0;
     this.#busyMs += tookMs;
-    // Both in good time: the jobs of an answer that is split would need two commands from then on.
+    // Yields and resets the budget early, because splitting the jobs of one answer over two turns would make
+    // them need two commands from then on.
     if (this.#busyMs > TURN_MS / 2) this.#awaitTurn();
     if (this.#items.length === 0) this.#startsLeft = STARTS_PER_TURN;
     this.run();

@@ -5,7 +5,7 @@ import type { Operation } from '../../protocol/operations/operation.ts';
  * What the code of an error does not say, and a worker must know when a handler throws it.
  *
  * - `program`: it would happen again, although its code is that of an outage.
- * - `passing`: it passes by itself, although its code does not say so, as with the `LIMIT` of a full queue.
+ * - `passing`: it is transient, although its code does not say so, as with the `LIMIT` of a full queue.
  * - `unclear`: an outage causes it, and so does a handler that is too slow.
  */
 export type Fault = 'program' | 'passing' | 'unclear';

@@ -13,9 +13,11 @@ export const ExitCode = {
   negative: 1,
   /** Wrong input: the command line, or a path, name or value in it. */
   usage: 2,
-  /** The operation was not carried out and will not be. */
+  /** The operation was not applied and will not be. */
   notApplied: 3,
-  /** The operation may have been carried out, or may still be; or it was, but its result could not be reported. */
+  /**
+   * The operation may have been applied, or may still be; or it was, but its result could not be reported.
+   */
   unknown: 4,
   /** A node could not start, or was stopped by a fault of its own. */
   failed: 5,
@@ -100,7 +102,7 @@ export function withOwnOptions(text: string, code?: string): string {
   return code === 'UNAUTHENTICATED' && !named.includes('--token-file') ? `${named} (--token-file)` : named;
 }
 
-/** Exit statuses for operations that were not carried out. */
+/** Exit statuses for operations that were not applied. */
 const EXIT_CODES: ReadonlyMap<ErrorCode, ExitCode> = new Map<ErrorCode, ExitCode>([
   ['NOT_FOUND', ExitCode.negative],
   ['CONFLICT', ExitCode.negative],
@@ -144,7 +146,7 @@ const MEANINGS: readonly Meaning[] = [
     outcome: 'not_applied',
     of: ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'EAI_AGAIN'],
   },
-  // Requests that were sent before may have been carried out.
+  // Requests that were sent before may have been applied.
   { code: 'CONNECTION_LOST', outcome: 'unknown', of: ['ECONNRESET', 'EPIPE', 'ETIMEDOUT'] },
 ];
 const OTHERS: Omit<Meaning, 'of'> = { code: 'LOG_FAILED', outcome: 'not_applied' };

@@ -117,9 +117,9 @@ function isReaderGone({ code }: NodeJS.ErrnoException): boolean {
 }
 
 /**
- * Reports on stderr, once, that the command's output could not be written, and sets the exit status accordingly. For
- * example, a pop whose output went to a full disk was carried out: it must not end as if its value had been printed,
- * nor as if the stack had been empty.
+ * Reports on stderr, once, that the command's output could not be written, and sets the exit status
+ * accordingly. For example, a pop whose output went to a full disk was applied: it must not end as if its
+ * value had been printed, nor as if the stack had been empty.
  *
  * @param reads whether the command changes nothing, so that it can be repeated
  */

@@ -28,7 +28,7 @@ export async function whileConnected<T>(
     connectTimeoutMs: timeoutMs,
     ...more,
   });
-  // A command reports what has failed by itself.
+  // A command reports its own failures.
   client.warnsOfDropped = false;
   try {
     return await work(client, { timeoutMs });

@@ -30,9 +30,10 @@ export function maybeCommit(s: CoreState): void {
 }
 
 /**
- * Whether the core must learn that this node's own writes are durable: messages may wait for them, or they may allow
- * entries to be committed. A leader whose followers have not answered yet need not learn it, because it cannot commit
- * without their answers. Nor need a follower, if the only consequence is an ack that the log can send by itself.
+ * Whether the core must learn that this node's own writes are durable: messages may wait for them, or they
+ * may allow entries to be committed. A leader whose followers have not answered yet need not learn it,
+ * because it cannot commit without their answers. Nor need a follower, if the only consequence is an ack that
+ * the log can send directly.
  */
 export function awaitsDisk(s: CoreState): boolean {
   if (s.gated.length > 0 || !s.hardStateDurable) return true;

@@ -6,8 +6,8 @@ export interface ConfigAt {
 }
 
 /**
- * The configurations in the log; the newest is in force. A configuration takes effect when its entry is appended,
- * committed or not (dissertation 4.1), so a truncation brings the previous one back.
+ * The configurations in the log; the newest is in force. A configuration takes effect when its entry is
+ * appended, committed or not (dissertation 4.1), so a truncation restores the previous one.
  */
 export class ConfigStack {
   #stack: ConfigAt[];

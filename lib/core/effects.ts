@@ -5,7 +5,10 @@ export interface Outgoing {
   readonly message: Message;
 }
 
-/** An entry that the core appended by itself. The driver lays out its record before anything else of the same drain. */
+/**
+ * An entry that the core appended itself. The driver lays out its record before anything else of the same
+ * drain.
+ */
 export interface CreatedEntry {
   readonly index: Index;
   readonly term: Term;

@@ -89,7 +89,7 @@ export interface Amendment {
   readonly skipsIds?: true;
 }
 
-/** A decision of a service of the nodes. All nodes carry out these decisions in the order of their numbers. */
+/** A decision of a service of the nodes. All nodes apply these decisions in the order of their numbers. */
 export interface Decision {
   readonly number: number;
   readonly what: Uint8Array;

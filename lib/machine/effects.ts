@@ -211,7 +211,8 @@ export class Effects {
     this.digests.u32(digest);
     this.changedIndex = this.#index;
     this.#entryDigest = mix(this.#entryDigest, digest);
-    // A replica that lacks a part, or a command, refuses it without knowing a name.
+    // Failed commands are left out unless they have a reason: a replica that lacks the part or the command
+    // refuses it without a name, and must still get the same digest.
     if ((isOk && this.#name !== NO_NAME) || this.#hasReason)
       this.definedDigest = mix(this.definedDigest, digest);
   }

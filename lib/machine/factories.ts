@@ -27,7 +27,7 @@ export function withFactory<Machine extends object>(
 export function factoryOf<Machine extends object>(machine: Machine): (() => Machine) | null {
   if (!hasFactory(machine)) return null;
   return () => {
-    // Parts may share another, as maps do the locks.
+    // Each machine is made only once, because parts may share another part, as maps share the locks.
     const made = new Map<object, object>();
     const remake: Remake = (old) => {
       if (!made.has(old)) made.set(old, FACTORIES.get(old)!.make(remake));

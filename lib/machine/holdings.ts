@@ -10,7 +10,7 @@ export interface Holdings {
 
 export { SERVER_MACHINE };
 
-/** The data type whose operations have the lowest numbers, which most machines of users would take for their own. */
+/** The data type with the lowest ops, whose requests most custom machines would mistake for their own. */
 const OLDEST_TYPE = 'stacks';
 
 /**
@@ -37,7 +37,7 @@ export function announce({ name, keeps }: Holdings): {
   };
 }
 
-/** Returns the sentence for a request that a machine would take for one of its own. */
+/** Returns the error message for a request that the machine would mistake for one of its own. */
 export function lacking({ name }: Holdings, type: string): string {
   return (
     `the cluster runs the machine "${name}", which has no ${type}: use client.send() and ` +

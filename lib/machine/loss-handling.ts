@@ -1,15 +1,21 @@
 import type { LostRange } from '../bytes/keyed/discard.ts';
 import type { Place } from '../bytes/paging/pool-content.ts';
 
-/** Where a part keeps lost values out of the way of others. Nothing is removed, so a copy can still bring them back. */
+/**
+ * Lets a part park lost values, so that they do not block others. Nothing is removed, so a copy can still
+ * restore them.
+ */
 export interface Siding {
-  /** Whether the value with this key in this map of the store is in the way. It may throw for a bad page. */
+  /** Whether the value with this key in this map of the store blocks others. It may throw for a bad page. */
   isInTheWay(map: number, key: Uint8Array): boolean;
-  /** Returns up to `most` keys that have been set aside. */
+  /** Returns up to `most` parked keys. */
   keys(most: number): Uint8Array[];
   /** Reads all that belongs to one of these keys, and so throws for a bad page. */
   read(key: Uint8Array): void;
-  /** Sets these keys aside, or brings them back. It reads no long value, and skips keys that are elsewhere by now. */
+  /**
+   * Parks these keys, or restores them if `isBack` is set. It reads no long value, and skips keys that have
+   * moved since.
+   */
   move(keys: readonly Uint8Array[], isBack: boolean, nowMs: number): void;
 }
 

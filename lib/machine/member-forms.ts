@@ -48,7 +48,8 @@ export const OPTIONAL_MEMBERS: Readonly<
   ),
   counts: isFunction,
   ops: isCheckedWhereUsed,
-  // One that needs more than the siblings is the class's own, such as `join(room, user)`.
+  // A `join` with more than one parameter is an unrelated method of the user's class, such as `join(room,
+  // user)`.
   join: (value) => typeof value === 'function' && value.length <= 1,
   stepsOf: isFunction,
 };

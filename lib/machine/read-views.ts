@@ -8,7 +8,7 @@ export const MAX_HELD_BYTES: number = 256 << 20;
 const MAX_READERS = 100_000;
 /** An allowance for the objects of a view. */
 const VIEW_BYTES = 2048;
-/** Each entry pays for looking at this many views. */
+/** The limits are checked so often that each entry costs about this many view checks on average. */
 const REVIEWED_PER_ENTRY = 16;
 
 /** The data of one part at one moment. It stays so when the part changes or is restored. */
@@ -30,7 +30,10 @@ export class ReadView {
   /** Empty once it is closed. */
   readonly parts: PartView[];
   readers = 0;
-  /** The term in which a leader has last given it to a reader without asking the others; 0 if none has. */
+  /**
+   * The term in which a leader last gave this view to a reader without confirming its leadership; 0 if none
+   * has.
+   */
   provisionalTerm = 0;
   /** Why it was closed; null while it is open. */
   end: 'viewTooOld' | 'viewTooLarge' | 'viewLost' | null = null;
@@ -65,7 +68,7 @@ export class ReadViews {
    */
   readonly provisional: { term: number; isTaken: boolean } = { term: 0, isTaken: false };
   readonly #readers = new Map<ByteWriter, Map<number, ReadView>>();
-  /** The oldest first. */
+  /** The open views, oldest first. */
   readonly #open = new Set<ReadView>();
   #unreviewed = 0;
 

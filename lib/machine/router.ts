@@ -4,8 +4,8 @@ import type { LossHandling } from './loss-handling.ts';
 import type { StateMachine } from './state-machine.ts';
 
 /*
- * Finds the part that is to answer a question, however deep it lies in combined machines, namespaces and wrappers. The
- * search ends at the first machine that has the member in question, or that contains no others.
+ * Finds the part that implements a member, however deep it lies in combined machines, namespaces and
+ * wrappers. The search ends at the first machine that has the member, or that contains no others.
  */
 
 export const CONTENTS: unique symbol = Symbol.for('cordwood.contents');
@@ -49,12 +49,16 @@ export interface Route<Machine = Askable> {
 /** Gets the requests that belong to no child. */
 export const NOBODY: Askable = {};
 
-/** Leaders route each command while workers wait, so there is one object for all routes. */
+/**
+ * One object is reused for all routes, to avoid allocations: a leader routes every command while workers are
+ * waiting.
+ */
 const current: Route = { machine: NOBODY, start: 0, namespace: undefined, scope: 0, onlyActive: false };
 
 function contentsOf(machine: Askable, key: Ability): Contents | undefined {
   const contents = machine[CONTENTS];
-  // `in` spares a getter its work. A wrapper that is a Proxy may have only `get`.
+  // `in` avoids calling a getter. The property is also read, because a wrapper that is a Proxy may implement
+  // only `get`.
   return contents === undefined || key in machine || machine[key] !== undefined ? undefined : contents;
 }
 

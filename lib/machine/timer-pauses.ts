@@ -11,7 +11,10 @@ import type { Askable } from './router.ts';
 const ALL = 1;
 const FIRST_OF_PARTS = 2 ** 31;
 
-/** The next entry would need the same data as a tick that was refused. Each attempt costs all nodes a rewind. */
+/**
+ * How long timers pause after a refused tick. Without a pause, the next entry would need the same lost data,
+ * and each attempt costs all nodes a rewind.
+ */
 export const PAUSE_MS = 60_000;
 
 export interface TimerPause {
@@ -29,14 +32,19 @@ export function isOfTick(offset: number): boolean {
   return offset === ALL || offset >= FIRST_OF_PARTS;
 }
 
-/** The timers that stand still, because one of them needs data that no node can read. It is replicated state. */
+/**
+ * The timers that are paused because one of them needs data that no node can read. This is replicated state.
+ */
 export class TimerPauses {
   list: readonly TimerPause[] = [];
   /** No timer at all runs before this time; 0 if some do. */
   allUntilMs = 0;
-  /** The same for single parts, which `combine` then does not ask. Null if there are none, as nearly always. */
+  /**
+   * For each paused part, when its pause ends. `combine` does not call the timers of these parts. Nearly
+   * always null.
+   */
   parts: ReadonlyMap<object, number> | null = null;
-  /** Those who remember what is due. */
+  /** Called when the pauses change, so that cached deadlines can be invalidated. */
   readonly listeners: Set<() => void> = new Set();
   readonly #machine: Askable;
 
@@ -54,8 +62,9 @@ export class TimerPauses {
   }
 
   /**
-   * Returns what to refuse of a tick that has met a bad page of `pool`. A pause of its owner may not have helped: the owner
-   * may be outside of `combine`, or another part may read its data.
+   * Returns the offset that says which timers to pause after a tick has met a bad page of `pool`. If the
+   * pool's owner is already paused, all timers pause: the owner may be outside `combine`, or another part may
+   * read its data.
    */
   offsetFor(pool: object | undefined): number {
     for (const part of pagedPartsOf(this.#machine))
@@ -72,8 +81,8 @@ export class TimerPauses {
   }
 
   /**
-   * If the timers of a part pause, lets all run but those of these keys, which pause anew. Without keys, the pause ends. With all
-   * keys, the part gets no ticks, as after a refusal.
+   * Narrows the pause of a part to the timers of these keys, and restarts its duration. Without keys, the
+   * pause ends. With all keys, the part gets no ticks, as after a refusal.
    */
   narrow(part: PagedPart, ranges: readonly LostRange[], nowMs: number): void {
     const offset = offsetOf(part);

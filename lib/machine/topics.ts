@@ -48,7 +48,7 @@ export function nameIn(
   return from + length > end ? null : { bytes, start: from, end: from + length };
 }
 
-/** Returns what a topic of the namespace `scope` is to the node. */
+/** Returns the node-wide topic for a topic of the namespace `scope`. */
 export function inScope(scope: number, topic: number): number {
   return (Math.imul(scope, 0x9e3779b1) >>> 2) ^ topic;
 }
@@ -104,7 +104,9 @@ export class Topics {
     }
   }
 
-  /** Has all waiting queries checked, because a snapshot of `revision` begins. Returns whether any may be waiting. */
+  /**
+   * Wakes all waiting queries, because a snapshot of `revision` begins. Returns whether any may be waiting.
+   */
   announceSnapshot(revision: number): boolean {
     this.snapshotRevision = revision;
     this.recalls++;

@@ -10,11 +10,17 @@ export interface KeySpan {
 /** What a command may change, or what a condition depends on. */
 export interface Footprint {
   readonly spans: readonly KeySpan[];
-  /** Of a transaction that has one. */
+  /** The ticket, if this is a transaction that has one. */
   readonly ticket?: number;
-  /** Whether it has conditions. Its client may then have to send it anew, so later writes cannot count on coming after it. */
+  /**
+   * Whether the command has conditions. Its client may then have to send it again, so later writes cannot
+   * rely on being applied after it.
+   */
   readonly isConditional?: boolean;
-  /** Whether it only renews a lease, and so may overtake the writes of its client. Behind them, a short lease would end. */
+  /**
+   * Whether the command only renews a lease, and so may overtake its client's writes. A short lease would
+   * expire while it waited behind them.
+   */
   readonly isRenewal?: boolean;
   /** The shortest TTL that it sets. It may be meant to keep an entry from expiring. */
   readonly ttlMs?: number;
@@ -46,9 +52,12 @@ export function footprintOfName(
 
 const MAX_HOLDS = 1024;
 const MAX_SPANS = 50_000;
-/** A slow transaction asks for each hold twice, so with this many claims it has lost in spite of one. */
+/**
+ * A slow transaction claims each hold twice, so this many claims mean that it has lost a conflict despite a
+ * hold.
+ */
 const INSISTENT_CLAIMS = 3;
-/** It follows every byte. */
+/** A character that sorts after every byte. */
 const HIGHEST = '\u0100';
 
 interface Hold {
@@ -64,9 +73,9 @@ interface Hold {
 type SpansByPart = ReadonlyMap<object, readonly KeySpan[]>;
 
 /**
- * What the transactions that keep losing have read. The leader holds back other writes to it (`HeldRivals`), so that the
- * next attempt succeeds. Every node learns the holds from the log, but they are no part of the state: they decide when a
- * command enters the log, and never what it does.
+ * The keys that were read by transactions which keep losing conflicts. The leader delays other writes to
+ * those keys (`HeldRivals`), so that the next attempt succeeds. Every node learns the holds from the log, but
+ * they are no part of the state: they decide when a command enters the log, and never what it does.
  */
 export class WriteHolds {
   /** The place of the newest hold. */
@@ -101,8 +110,9 @@ export class WriteHolds {
   }
 
   /**
-   * A ticket that has a hold keeps its place and its keys. `stale` is what the attempt has lost at. If the hold did not cover
-   * that, the next attempt will probably read other keys again, as one does that takes the first entry of a map. So it widens.
+   * Creates or extends the hold of a ticket. An existing hold keeps its place and its keys. `stale` are the
+   * keys on which the attempt conflicted. If the hold did not cover them, the next attempt will probably read
+   * different keys again (for example, the first entry of a map), so the hold is widened.
    */
   claim(ticket: number, read: readonly KeySpan[], untilMs: number, stale: readonly KeySpan[] = []): void {
     const old = this.#holds.get(ticket);

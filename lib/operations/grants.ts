@@ -11,7 +11,9 @@ export interface Grant {
   readonly operations?: readonly string[];
 }
 
-/** Each connection of a user asks after a reload, with the same two lists. */
+/**
+ * Caches the last comparison, because after a reload every connection of a user compares the same two lists.
+ */
 const compared = new WeakMap<
   readonly Grant[],
   { readonly before: WeakRef<readonly Grant[]>; readonly allows: boolean }

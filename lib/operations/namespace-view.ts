@@ -66,7 +66,7 @@ const NOT_IN_MACHINE: Refusal = {
     'CRDTs (merged data) are stored outside the state machine, and exist only in the namespace default',
 };
 
-/** Runs are at most 1 MiB and one frame. */
+/** The shared buffer is kept up to this size. A run of requests is at most 1 MiB plus one frame. */
 const KEPT_BYTES = 2 << 20;
 /** A node copies frames before it returns, so all views share one buffer. Null while it is in use. */
 let spare: ByteWriter | null = null;

@@ -8,7 +8,7 @@ import { derived } from './derived.ts';
 import { MAX_STEPS_DEPTH, shallowValue } from './encoded-steps.ts';
 import { textValue } from './encoded-value.ts';
 
-/* What a caller has asked for, in the form thin all APIs bring it into. */
+/* A caller's request, in the common form into which all APIs convert it. */
 
 /** The ways to ask. `command` is also that of RESP, and of the lines of `cordwood nc` that are not short forms. */
 export type Api = 'http' | 'command' | 'line';

@@ -31,7 +31,7 @@ interface Plan {
   readonly rules: NameRule[];
   /** Those whose grant names the operation, and not only another one that includes it. */
   readonly namedRules: NameRule[];
-  /** Whether it only carries other requests, which decide by themselves. */
+  /** Whether the operation only contains other requests, each of which is checked separately. */
   readonly isCarrier: boolean;
 }
 
@@ -215,9 +215,10 @@ export class Permissions {
         this.#grantOperations(own, type.table!, type.send !== undefined);
         for (const name of own.operations!) this.rightsOfRoles.add(type.table!.operations[name]!.right);
       }
-    // A table also has operations that nobody can be allowed.
+    // Discards the faults of a role's own grants, because a role may select operations that cannot be
+    // granted.
     this.faults.length = faults;
-    // Calls have no names to tell them apart by.
+    // A machine's own queries have no data names to match, so only an unrestricted read-only role gets them.
     if (grant.role === READ_ONLY && (grant.name ?? grant.prefix) === undefined)
       for (const call of this.#allCalls) if (call.right === 'read') this.#grantCall(call);
   }

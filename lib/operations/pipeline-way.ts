@@ -21,7 +21,10 @@ export function mayJoin(way: PipelineWay, current: PipelineWay): boolean {
   return way === current && way !== 'alone';
 }
 
-/** A session keeps 16 MiB of responses, or 4,096 of twice this size. */
+/**
+ * Replies from this size on count as large. A session keeps 16 MiB of responses, which is 4,096 of twice this
+ * size.
+ */
 const LARGE_REPLY_BYTES = 2048;
 
 /**

@@ -41,7 +41,8 @@ export class Scope {
     this.prefix = namespacePrefix(namespace);
     this.sessionTag = digest(`${namespace}/${user}`, '').subarray(0, 16);
     this.#keepsKeys = keepsKeys;
-    // The key of a transaction returns its result whatever the steps are, so it must not reach beyond the permissions.
+    // A transaction's idempotency key returns its result whatever the steps are. So a user with restricted
+    // permissions gets a separate key space, and cannot read the results of others.
     this.#keySpace = permissions === undefined ? namespace : `${namespace}/${user}`;
   }
 

@@ -76,11 +76,11 @@ export async function runWhileConnected(
 const GIVE_BACK_PAUSE_MS = 250;
 
 /**
- * Returns what was taken while its caller left: a value exists nowhere else, and a job would lose an attempt. Resolves
- * to false if it stays with the caller. So it does with an idempotency key, because the caller gets it by repeating its
- * request.
+ * Gives back what was taken while its caller disconnected: a value exists nowhere else, and a job would lose
+ * an attempt. Resolves to false if nothing was given back. A request with an idempotency key gives nothing
+ * back, because the caller gets the result by repeating the request.
  *
- * This process has the only copy, so it tries until the cluster takes it or an ending aborts.
+ * This process has the only copy, so it retries until the cluster accepts it or an ending aborts.
  */
 async function giveBack(
   clientOf: () => Client,
@@ -125,6 +125,7 @@ async function returnOne(
     await sleep(GIVE_BACK_PAUSE_MS);
   }
   if (unknown !== null) throw unknown;
-  // It has certainly not gone back, so the reply is its last chance: the caller may still be reading.
+  // The item has certainly not been given back, so the reply is its last chance: the caller may still be
+  // reading.
   return false;
 }

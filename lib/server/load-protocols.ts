@@ -58,7 +58,7 @@ export async function loadResp(
   };
 }
 
-/** By the function that imports an extension, which would look for its file each time. */
+/** Caches each extension by its import function, which would otherwise look for the file on every call. */
 const loaders = new WeakMap<object, () => Promise<object>>();
 
 /** Imports what each data type adds to a protocol. */

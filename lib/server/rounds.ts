@@ -6,7 +6,10 @@ import { readShared } from '../transport/read-buffer.ts';
 
 /** A turn of the event loop should not take longer, so that other nodes, timers and new clients are served soon. */
 const TURN_MS = 10;
-/** New code is slow, and so is the first use of memory. */
+/**
+ * The first round is small, because code that has not been optimized yet is slow, and so is the first use of
+ * memory.
+ */
 const FIRST = 8;
 const LEAST = 4;
 const MOST = 32;

@@ -12,8 +12,8 @@ export interface ScenarioOptions {
 }
 
 /**
- * From this seed on, followers' logs usually send acks to the leader by themselves (`Persist.ack`); below it, the nodes
- * do. Real nodes do both. The boundary leaves the runs of older seeds unchanged.
+ * From this seed on, followers' logs usually send acks to the leader directly (`Persist.ack`); below it, the
+ * nodes do. Real nodes do both. The boundary leaves the runs of older seeds unchanged.
  */
 const ACKING_LOGS_FROM = 1_000_000_000;
 

@@ -115,7 +115,10 @@ export class MovableClock implements TestClock {
     }
   }
 
-  /** Waits until nothing more happens by itself. Returns how many jobs still run: they are not waited for again. */
+  /**
+   * Waits until no further work starts automatically. Returns how many jobs still run: they are not waited
+   * for again.
+   */
   async #settle(handlerMs: number, hanging: number, isPatient: boolean): Promise<number> {
     const { core, loop, state } = this.#node;
     let seen = { ended: -1, atMs: 0 };

@@ -23,7 +23,7 @@ export class World<Node> {
   readonly conditions: Conditions = { ...normalConditions };
   readonly nodes: Node[] = [];
   readonly clockDrift: number;
-  /** @internal Whether logs send acks by themselves. */
+  /** @internal Whether logs send acks directly. */
   readonly logsAck: boolean;
   /** @internal How much data each node keeps in memory. */
   readonly cacheBytes: number;

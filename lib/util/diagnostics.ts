@@ -75,7 +75,9 @@ export function eventChannel<Name extends keyof DiagnosticEvents>(name: Name): E
   return channel(name);
 }
 
-/** Passes all events of this thread to `listener`. Subscribers in other threads do not get them by themselves. */
+/**
+ * Passes all events of this thread to `listener`. Subscribers in other threads do not get them automatically.
+ */
 export function divertEvents(listener: (name: string, message: unknown) => void): void {
   if (!isDebugging) for (const name of names) subscribe(name, hear);
   diverted = listener;

@@ -23,7 +23,10 @@ export function canCatchStrays(): boolean {
   return hooks !== null;
 }
 
-/** Calls code that may drop promises. If those reject, the process goes on. Whoever awaits one still gets its error. */
+/**
+ * Calls code that may drop promises. If those reject, the process continues. Whoever awaits one still gets
+ * its error.
+ */
 export function withoutStrayRejections<T>(run: () => T): T {
   if (!canCatchStrays()) return run();
   const made: Promise<unknown>[] = [];

@@ -8,7 +8,7 @@
  * | `text` | string | the text |
  * | `integer` | number | digits |
  * | `time` | number of milliseconds | digits with a unit; in HTTP, also without |
- * | `flag` | boolean | the option by itself |
+ * | `flag` | boolean | the option alone |
  * | `value` | the stored msgpack, never decoded | text, or bytes |
  * | `values` | a msgpack array of such values | several words |
  * | `lock` | `{ name, token }` | `NAME:TOKEN` |
@@ -145,7 +145,7 @@ export function lock(name: string, details: FieldDetails = {}): Field {
   return field('lock', name, { names: { of: 'locks' }, ...details });
 }
 
-/** A structure that the operation checks by itself. If it is a list, `of` describes its items for OpenAPI. */
+/** A structure that the operation checks itself. If it is a list, `of` describes its items for OpenAPI. */
 export function data(name: string, details: FieldDetails & Pick<Field, 'of'> = {}): Field {
   return field('data', name, details);
 }

@@ -100,7 +100,7 @@ export interface Declaration extends View {
   readonly variants?: Readonly<Record<string, (fields: Fields) => boolean>> | undefined;
   /** Further operations of the table that clients send for this one. A permission includes them, and the `variants`. */
   readonly includes?: readonly string[] | undefined;
-  /** Carries out an operation that is not simply one command or query. It may throw a `CordwoodError`. */
+  /** Executes an operation that is not simply one command or query. It may throw a `CordwoodError`. */
   readonly run?: ((operation: Operation, fields: Fields, send: Send) => Promise<Result | null>) | undefined;
   /**
    * @internal Without a wait or an idempotency key, its function in the data type's `runs` sends exactly one request, and

@@ -41,7 +41,7 @@ export interface EffectsQuestion {
 export type Standing = (typeof STANDINGS)[number];
 const STANDINGS = ['confirmed', 'unconfirmed', 'allDiffer'] as const;
 
-/** The first entry of a question that differs. */
+/** The first entry of a query that differs. */
 export interface EffectsAnswer {
   /** 0 if there is none among those that the sender remembers. */
   readonly index: number;
@@ -52,7 +52,7 @@ export interface EffectsAnswer {
   readonly digest: number;
   /** Whether the sender has answered any entry that differs. With index 0: any since the two nodes last agreed. */
   readonly senderHasAnswered: boolean;
-  /** Whether an entry that differs is among the `answered` of the question. */
+  /** Whether an entry that differs is among the `answered` of the query. */
   readonly askerHasAnswered: boolean;
   /** The sender has given up its state, and has compared nothing. */
   readonly abstains?: boolean | undefined;

@@ -18,9 +18,9 @@ export interface LaneStatus {
   readonly stalls: number;
 }
 
-/** A question on the control lane, or its answer. Both describe their sender. */
+/** A query on the control lane, or its answer. Both describe their sender. */
 export interface LinkStatus {
-  /** The number of the question. */
+  /** The number of the query. */
   readonly round: number;
   readonly isAnswer: boolean;
   readonly data: LaneStatus;

@@ -5,7 +5,7 @@ import { decodeMap, mapFrame, oneOf, peerError } from './peer-frame.ts';
 
 /* With these frames, a node gets from others what a damaged page held. They are sent only to nodes with the feature `repair`. */
 
-/** The most ranges in one question. */
+/** The most ranges in one query. */
 export const MAX_REPAIR_RANGES = 64;
 /** The most refused commands in one notice. */
 export const MAX_REFUSED_COMMANDS = 4096;
@@ -17,7 +17,7 @@ export interface ContentRange {
   readonly owner: number;
   /** The first key of a range of entries, the key of a value, or the name of a stack. */
   readonly key: Uint8Array;
-  /** The key before which the entries end; null if they go on to the last. */
+  /** The key before which the entries end; null if they continue to the last. */
   readonly before: Uint8Array | null;
   /** Bytes of that value or stack; null for a range of entries. */
   readonly span: { readonly offset: number; readonly bytes: number } | null;
@@ -57,7 +57,7 @@ export interface RepairAnswer {
   readonly state: (typeof STATES)[number];
   /** The entry after which the pieces were read. */
   readonly index: number;
-  /** For the first ranges of the question. */
+  /** For the first ranges of the query. */
   readonly pieces: readonly RepairPiece[];
 }
 

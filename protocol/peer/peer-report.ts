@@ -119,8 +119,8 @@ function readRoom(bytes: Uint8Array, at: number): PeerRoom {
 }
 
 /**
- * What a node's clocks show. Two nodes compare their clocks with three of these: a question, an answer that is a
- * question too, and its answer.
+ * What a node's clocks show. Two nodes compare their clocks with three of these: a query, an answer that is
+ * also a query, and its answer.
  */
 export interface ClockReading {
   /** The sender's wall clock, in milliseconds since 1970. */

@@ -5,8 +5,9 @@ export const TICK_MS = 20;
 /** Timers are this late even in an idle process. */
 const LATE_MS = 5;
 /**
- * One turn of the event loop uses up this share of a timeout at most, however long it takes. So a blocked thread leaves a
- * call enough turns to complete, and a process that is merely busy still has its timeouts in time.
+ * One turn of the event loop uses up at most this share of a timeout, however long it takes. So a blocked
+ * thread leaves a call enough turns to complete, while the calls of a merely busy process still time out on
+ * schedule.
  */
 const TURN_SHARE = 1 / 32;
 
@@ -26,7 +27,10 @@ export class RunningClock {
   #tickMs: number;
   #nowMs: number;
   readonly #usualTurnMs: number;
-  /** How much a turn counts at most. That is less than usual until the last of the shorter timeouts is over. */
+  /**
+   * The most time that one turn can count for. It is lower than usual until the last of the shorter timeouts
+   * has ended.
+   */
   #turnMs: number;
   #shortUntilMs = -Infinity;
 
@@ -50,7 +54,10 @@ export class RunningClock {
     return this.#nowMs + Math.min(Math.max(realMs - this.#tickMs, 0), this.#turnMs);
   }
 
-  /** Like `at`, and lets the clock go on. Call it only when the event loop has turned, or when nothing waits on the clock. */
+  /**
+   * Like `at`, and also advances the clock. Call it only when the event loop has turned, or when nothing
+   * waits on the clock.
+   */
   tick(realMs: number): number {
     this.#nowMs = this.at(realMs);
     this.#tickMs = Math.max(this.#tickMs, realMs);

@@ -1,13 +1,18 @@
 import type { Runtime } from '../../util/runtime.ts';
 
-/** Turns that are further apart are no stream. */
+/** Turns that are further apart than this do not count as a stream of commands. */
 const MAX_GAP_MS = 2.5;
-/** More than this gains little from sharing an entry. */
+/** Commands stop waiting at this size, because a larger batch gains little from sharing a log entry. */
 const MAX_BYTES = 40 << 10;
-/** Commands wait after this many turns of a stream, and after twice as many each time that waiting has had to stop. */
+/**
+ * Commands begin to linger after this many consecutive turns of a stream. The number doubles each time that
+ * lingering has to stop.
+ */
 const FIRST_NEEDED = 128;
 const MAX_NEEDED = 1 << 15;
-/** A stream that has lasted outlives a few pauses. */
+/**
+ * The most credit that a stream can accumulate beyond `#needed`, so that a long stream survives a few pauses.
+ */
 const MAX_SURPLUS = 128;
 const PAUSE_COST = 32;
 const AWAITED_COST = 4;
@@ -103,7 +108,8 @@ export class Linger {
 
   readonly #expire = (): void => {
     const timer = this.#cancelTimer;
-    // If this thread has paused and not the stream, the calls that are overdue are made in this turn.
+    // Deferred, because this thread may have paused and not the stream. In that case, the overdue calls are
+    // made in this turn.
     this.#runtime.defer(() => {
       if (this.#cancelTimer !== timer || this.#sender.hasFreshCalls) return;
       this.#credit -= PAUSE_COST;

@@ -9,7 +9,10 @@ import type { Call } from '../calls/call.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { NodeConnection } from '../link/node-connection.ts';
 
-/** Asked for beyond what the waiting calls need, so that a program with one call at a time seldom has to ask. */
+/**
+ * The allowance to request beyond what the waiting calls need, so that a program with one call at a time
+ * seldom has to ask.
+ */
 const SPARE_REQUESTS = 32;
 const SPARE_BYTES = 8 << 10;
 
@@ -109,7 +112,7 @@ export class Pace {
   }
 }
 
-/** Whether a request counts for the rate. Questions about the cluster do not. */
+/** Whether a request counts for the rate. Queries about the cluster do not. */
 function isAboutData(kind: Kind): boolean {
   return (
     kind === Kind.command ||

@@ -5,7 +5,10 @@ import type { ClientSession } from '../calls/client-session.ts';
 import { sourceSlotOf } from '../calls/subjects.ts';
 import type { NodeConnection } from '../link/node-connection.ts';
 
-/** Earlier, the usual cycle of a push, a pop and an empty pop would begin each round with a poll in vain. */
+/**
+ * A command becomes a poll only after this many empty answers in a row. With fewer, the usual cycle of push,
+ * pop and empty pop would waste a poll in each round.
+ */
 const EMPTY_ANSWERS = 2;
 /** Names share these counters by their hashes. That costs only time, because the node decides what a poll finds. */
 const COUNTERS = 1 << 14;
@@ -103,8 +106,9 @@ export class Polls {
   }
 
   /**
-   * An earlier copy may have taken a value, which only the session knows. A command that follows a wait was called for a value,
-   * whose push may not be committed yet.
+   * Whether all commands of a call will probably find nothing, and may be sent as polls. A resent command may
+   * not: an earlier copy may have taken a value, which only the session knows. Nor may a command that follows
+   * a wait: it was woken for a value whose push may not be committed yet.
    */
   #expectsNothing(call: Call): boolean {
     if (call.route !== this.#route || call.uncertain || call.awaitsAnswer) return false;

@@ -210,7 +210,8 @@ export class Dialler {
     const { active, lookout } = this.#state;
     let failAt = -Infinity;
     for (const address of this.#book.untried()) {
-      // These nodes answer, and the client is looking for another one nevertheless.
+      // Skips the addresses of nodes that do answer: the client is looking for another node, so they count as
+      // failed.
       if ((address === active?.address && !active.stalled) || address === lookout.connection?.address)
         continue;
       failAt = Math.max(failAt, (this.#dialsTo(address)[0]?.startedAt ?? Infinity) + this.#settings.stallMs);

@@ -2,8 +2,9 @@ import type { Position } from '../../../protocol/client/position.ts';
 import { warnOfFault } from '../../util/warn-once.ts';
 
 /**
- * Notices that a cluster has gone back in time. If all of its files are replaced by older ones, no node can tell. But it then
- * writes entries a second time, at a later time than the client has seen them. A node that only lags never shows that.
+ * Detects that a cluster has gone back in time. If all its files are replaced by older ones, no node can
+ * tell. However, the cluster then writes log indexes that the client has already seen, with later timestamps,
+ * which a node that merely lags never does.
  */
 export class RollbackWatch {
   #clusterId = '';

@@ -61,8 +61,9 @@ export function isCertain(ending: DamagedEnd | null): boolean {
 }
 
 /**
- * Returns what a member reports. The caller must look at the disk only after all writes that were queued before the
- * question: a leader sends entries while it writes them, so it may count on an ack for an entry that is still queued.
+ * Returns what a member reports. The caller must look at the disk only after all writes that were queued
+ * before the query: a leader sends entries while it writes them, so it may count on an ack for an entry that
+ * is still queued.
  */
 export function endToReport({ mark, isDamaged, last, ending }: StoredEnd): Omit<EndReport, 'term'> {
   if (mark === 'entries') return { end: null, isExact: false };

@@ -131,7 +131,7 @@ export type CollectionDefinition = CollectionMachineDefinition<
  */
 const FORMAT = 1;
 export const MAX_NAME_BYTES = 1024;
-/** A prefetch decodes each call several times, which for a larger one takes longer than a read. */
+/** A prefetch decodes each call several times. For a larger call, that takes longer than reading the page. */
 const MAX_PREFETCHED_CALL_BYTES = 8192;
 
 /**
@@ -208,7 +208,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
           const waitMs = this.#with('read', () =>
             synchronous('a wait', waits[name]!(this.#state, input, { version })),
           );
-          // Both are meant to wait but do not, so the client would poll without a pause and without a sign.
+          // NaN and `true` are meant to wait but would not, so the client would silently poll in a tight
+          // loop.
           if (Number.isNaN(waitMs) || (waitMs as unknown) === true)
             throw new TypeError(`a wait must return milliseconds, not ${waitMs}`);
           return waitMs;
@@ -231,7 +232,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
         return { error };
       }
     };
-    // The outcome decides when `tick` runs. It must not rest on the error of a page that `dueMs` has caught.
+    // The outcome decides when `tick` runs, so a page error must fail the call even if the user's `dueMs`
+    // catches it.
     const { pager } = this.#store.pool;
     const outcome = pager === null ? ask() : pager.bad.strictly(ask);
     if ('error' in outcome) throw outcome.error;
@@ -241,7 +243,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   #runTick(tick: () => unknown): unknown {
     const { effects } = this.#access;
     effects?.name(this.#internedTick);
-    // A deletion that may have to be undone reads its value, which the built-in data types avoid.
+    // Built-in data types skip the rollback, because an undoable deletion must read the old value.
     if (isBuiltIn(this)) return this.#with('write', tick);
     const store = this.#store;
     const writes = effects?.writes;
@@ -406,7 +408,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
     const view = this.#store.view();
-    // Until its own version begins, the code before must be able to read this. It refuses collections that it lacks.
+    // Until this version is activated, the previous code must be able to read the snapshot. That code refuses
+    // unknown collections, so empty ones are left out.
     const version = Math.max(this.inForce.version, this.oldestVersion);
     const isAhead = version < this.version;
     const saved = [...this.#names.entries()].filter(([index]) => !isAhead || this.#maps[index]!.count > 0);
@@ -454,7 +457,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       }
       if (!(await reader.atEnd())) throw damaged('there are unexpected bytes after the last collection');
     } catch (error) {
-      // The node has verified the checksums, so under this name these are the stacks of the default machine.
+      // The node has verified the checksums, so unreadable data under the default machine's name must be that
+      // machine's stacks.
       const isForeign = this.name === SERVER_MACHINE && !hasOwnData && CordwoodError.is(error);
       throw isForeign
         ? new CordwoodError(
@@ -475,7 +479,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     return this.#with('read', () => look(this.#state));
   }
 
-  /** @internal For a subclass that mends its state after a discard. */
+  /** @internal For a subclass that repairs its state after a discard. */
   protected mend(ranges: readonly LostRange[], change: (state: State, loss: CollectionLoss) => void): void {
     const loss: CollectionLoss = {
       names: new Set(ranges.map(({ owner }) => this.#names[owner]!)),

@@ -79,7 +79,9 @@ export interface Collection<Value> extends ReadonlyCollection<Value> {
   delete(key: string): boolean;
 }
 
-/** A key as UTF-8. Joining strings for each key takes as long as finding it. */
+/**
+ * A key that is built as UTF-8 bytes, because concatenating strings for each key takes as long as the lookup.
+ */
 export class KeyBytes extends ByteWriter {}
 
 /** A collection for the parts of this package, which may encode their keys and values themselves. */
@@ -97,7 +99,10 @@ export interface ByteCollection<Value> extends Collection<Value> {
   firstValue(prefix: string | KeyBytes): Value | undefined;
   /** Returns the size of a value that is stored apart from its key, without reading it; otherwise 0. */
   longBytes(key: string | KeyBytes): number;
-  /** Makes a change once the command has succeeded. A deletion that may have to be undone reads its value. One per command. */
+  /**
+   * Defers a change until the command has succeeded, because an undoable deletion must read the old value.
+   * Only the first change of a command is deferred.
+   */
   atCommit(change: () => void): void;
   /** See `KeyedMap.prefetch`. */
   prefetch(key: string | KeyBytes): void;
@@ -377,7 +382,10 @@ function copyOfKey(key: string): Buffer {
 /** Encoded properties: each name, and its value or null if the property is to be removed. */
 type EncodedProperties = readonly { readonly name: Uint8Array; readonly value: Uint8Array | null }[];
 
-/** Unlike a client, it ignores `toJSON`: commands in the log must store what they stored when they first ran. */
+/**
+ * Unlike the client's encoder, this ignores `toJSON`: replayed commands must store the same bytes as when
+ * they first ran.
+ */
 const items = new ValueWriter(Limits.maxValueDepth);
 
 function encodeItem(value: unknown): Uint8Array {

@@ -20,7 +20,10 @@ export class CommandFacts implements ApplyMeta {
   }
 }
 
-/** Machines share these classes. With one for each, as in a hundred namespaces, V8 would look up each property by its name. */
+/**
+ * One class per version, shared by all machines. With a class per machine, as in a hundred namespaces, V8
+ * would fall back to slow property lookups.
+ */
 const classes = new Map<number, typeof CommandFacts>();
 
 /** Returns the class of the facts that have this `version`. */

@@ -1,4 +1,7 @@
-/** A call that uses more keys than this is a batch or a scan, whose keys seldom have places of their own in the input. */
+/**
+ * The most keys to learn from one call. A call with more is a batch or a scan, whose keys seldom appear as
+ * fields of its input.
+ */
 const MAX_KEYS = 8;
 const MAX_FIELDS = 32;
 
@@ -16,9 +19,10 @@ interface Template {
 }
 
 /**
- * Guesses the keys of a machine's calls from their inputs, so that their pages can be prefetched. Only the machine's own
- * code knows them, and that must run once. But most keys are made of the input, as in `user:${input.id}`: one call of each
- * name is watched, and the next ones are taken to do the same. A wrong guess costs a read.
+ * Guesses the keys of a machine's calls from their inputs, so that their pages can be prefetched. Only the
+ * machine's own code knows the keys, and it must not run twice. However, most keys are built from the input,
+ * as in `user:${input.id}`. So one call of each name is watched, and later calls are assumed to build their
+ * keys in the same way. A wrong guess costs one read.
  */
 export class KeyTemplates {
   /** Whether a call is to be watched. It is never true on a node whose data is in memory. */
@@ -26,7 +30,10 @@ export class KeyTemplates {
   readonly #byCall = new Map<string, Template[]>();
   readonly #toWatch = new Set<string>();
 
-  /** Prefetches the keys that a call will probably use. Each group of calls is watched anew, which corrects a wrong guess. */
+  /**
+   * Prefetches the keys that a call will probably use. One call of each prefetched group is watched again,
+   * which corrects a wrong guess.
+   */
   prefetch(call: string, input: unknown): void {
     this.#toWatch.add(call);
     this.isLearning = true;

@@ -27,7 +27,8 @@ export function readInput(bytes: Uint8Array, start: number, end: number, keepsMa
     const copy = copyOf(bytes, start, end);
     if ((scan & Scan.wideInteger) === 0 || !holdsInexact(decodeValue(copy))) {
       const input = inputs.decode(copy);
-      // The library has refused what it always refused, but it drops the marks.
+      // The library's decoder has validated the input as it always did, but it drops byte order marks, so
+      // decode again.
       if (keepsMarks && (scan & Scan.byteOrderMark) !== 0) return withNumbers(decodeValue(copy));
       return (scan & Scan.binary) === 0 ? input : ownBytes(input);
     }

@@ -24,7 +24,9 @@ export function topicOfWaitKey(given: WaitKey, names: readonly string[], topics:
     : topicOf(bytes, 0, bytes.length, crc32(collection));
 }
 
-/** Has the queries checked that wait for the key `key[0, length)`. `seed` is the CRC-32 of the collection's name. */
+/**
+ * Wakes the queries that wait for the key `key[0, length)`. `seed` is the CRC-32 of the collection's name.
+ */
 export function touchWaitKey(topics: Topics, seed: number, key: Uint8Array, length: number): void {
   topics.touch(key, 0, length, seed);
   topics.touchPrefixes(key, 0, length, seed);

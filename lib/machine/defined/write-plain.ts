@@ -89,7 +89,8 @@ function writeObject(out: ByteWriter, object: object, depth: number): boolean {
     if (!writeText(out, key) || !writeValue(out, value, depth)) return false;
   }
   if (count === keys.length) return true;
-  // Only a header of one byte is sure to keep its size.
+  // Undefined properties were skipped, so the count is corrected. Only a one-byte header can be patched in
+  // place.
   out.buffer[start] = 0x80 | count;
   return keys.length < 16;
 }

@@ -129,7 +129,7 @@ export interface Blame {
   readonly isUndone?: boolean;
 }
 
-/** This is kept with the error, because a wrapper passes on nothing else. */
+/** The origin is attached to the error, because the error is all that a wrapper passes on. */
 const BLAMES = new WeakMap<object, Blame>();
 
 /** Returns the error to throw. A thrown value that is no object is replaced by one with the same text. */

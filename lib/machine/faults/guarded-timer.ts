@@ -72,7 +72,8 @@ class GuardedTimer implements Timer {
     const machine = this.#machine;
     try {
       const dueMs = machine.dueMs?.() ?? null;
-      // NaN from a `StateMachine` goes on to the comparisons, because stored logs were applied in that way.
+      // NaN from a `StateMachine` is reported but still returned, because stored logs were applied in that
+      // way.
       if (Number.isNaN(timeOf(dueMs))) this.#refuse(dueMs);
       else if (this.#hasBadDue) {
         this.#hasBadDue = false;

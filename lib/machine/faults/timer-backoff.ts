@@ -11,7 +11,7 @@ const REPORTED_OVERDUE_MS = 5_000;
  * have written nothing. Any other timer may be working through a backlog, so it is only reported.
  */
 export class TimerBackoff {
-  /** It only decides when a leader proposes an entry. */
+  /** The backoff delay. It only decides when a leader proposes an entry, so replicas may differ in it. */
   pauseMs = 0;
   readonly #machine: object;
   readonly #callback: string;

@@ -155,8 +155,9 @@ export class BatchRunner {
 }
 
 /**
- * Takes back the answer that begins at `header`, and returns the status to send in its place. If the client asks again,
- * the batch will probably contain fewer other answers, and the answer fits. One that is too large by itself never does.
+ * Removes the answer that begins at `header`, and returns the status to send in its place. If the client
+ * retries, the batch will probably contain fewer other answers, so the answer will fit. An answer that
+ * exceeds the limit alone never fits.
  */
 function withhold(out: ByteWriter, header: number): number {
   const answerBytes = out.position - header;

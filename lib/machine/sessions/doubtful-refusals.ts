@@ -25,10 +25,13 @@ export class DoubtfulRefusals {
   readonly #isDetailed: boolean;
   readonly #limits: SessionLimits;
   readonly #failure: StateFailure;
-  /** It may include responses that have been acknowledged since the last `#prune`. */
+  /**
+   * The doubtful refusals stored in sessions. May include responses that have been acknowledged since the
+   * last `#prune`.
+   */
   #inSessions: { readonly session: number; readonly seq: number }[] = [];
   #pruneAtLength = MIN_PRUNED_LENGTH;
-  /** How many were stored under an idempotency key. */
+  /** The number of doubtful refusals that were stored under an idempotency key. */
   #inKeys = 0;
 
   constructor(limits: SessionLimits, failure: StateFailure) {
@@ -92,7 +95,9 @@ export class DoubtfulRefusals {
     if (isFullWith(this.#inSessions.filter((each) => each.session === session.id).length)) this.#stop();
   }
 
-  /** Called before `answer` is stored. Throws if the size of the keys may evict one, which may then be another one. */
+  /**
+   * Called before `answer` is stored. Throws if longer refusals could change which keys `maxKeyBytes` evicts.
+   */
   checkNewKey(keyed: KeyedAnswers, { status, keyBytes, body, bodyAt, bodyBytes }: NewAnswer): void {
     if (
       status === Status.limit &&

@@ -93,7 +93,7 @@ export class MachineChanges implements MachineContext {
   lastEntryMs = 0;
   previousEntryMs = 0;
   onFailed: FailureListener = () => undefined;
-  /** How often lost values have been set aside or brought back since the start. */
+  /** How often lost values have been parked or restored since this process started. */
   setAside = 0;
   readonly pauses: TimerPauses;
   idFloor = 0;
@@ -158,7 +158,7 @@ export class MachineChanges implements MachineContext {
     try {
       const dueMs = this.#timer.dueMs();
       const pacedMs = this.#timer.pace(dueMs);
-      // The timers that a narrow pause hides may be the only ones.
+      // The end of a pause is a deadline too, because the paused timers may be the only ones.
       const endMs = this.pauses.list[0]?.untilMs;
       this.#dueMs = endMs === undefined ? dueMs : Math.min(endMs, dueMs ?? Infinity);
       this.#pacedMs = endMs === undefined ? pacedMs : Math.min(endMs, pacedMs ?? Infinity);
@@ -347,20 +347,22 @@ export class MachineChanges implements MachineContext {
   }
 
   /**
-   * A push that has succeeded before a loss and fails after it must not leave its id to the next job: a later `cancel` would
-   * remove the wrong one. If nobody knows whether it has taken one, no later job gets an id that the log may name.
+   * Keeps job IDs aligned during a replay after a loss. A push that succeeded originally and fails now must
+   * not leave its ID to the next job: a later `cancel` would remove the wrong job. If it is unknown whether
+   * the push took an ID, all IDs that the log may name are skipped.
    */
   #failed(status: number, bytes: Uint8Array, start: number, end: number, { timeMs }: ApplyMeta): void {
     this.onFailed(status, bytes, start, end);
     if ((this.pendingRestoration & Restoration.afterLoss) === 0) return;
-    // It has failed for that reason before the loss, too.
+    // The command failed for the same reason originally, and so took no ID.
     if (status === Status.badCommand || status === Status.limit) return;
     const to = route(this.#machine, LOSS, bytes, start, end, true);
     if (to === null) return;
     const { namespace } = to;
     const needed = to.machine[LOSS].newIds?.(bytes, to.start, end) ?? 0;
     if (needed === 0) return;
-    // What fails by itself, such as a transaction with a late ack, may have done so before the loss, too.
+    // A command that fails for its own reasons, such as a transaction with a late ack, may or may not have
+    // failed originally.
     const count = status === Status.refused ? needed : Infinity;
     for (const part of endsOf(this.#machine, IDS, true))
       if (part.namespace === namespace) part.machine[IDS]?.skip?.(count, timeMs);
@@ -462,7 +464,10 @@ export class MachineChanges implements MachineContext {
   }
 }
 
-/** The node applies the same entry again at its next start, after checking that the entries before it do what they did. */
+/**
+ * Returns advice for the operator. At its next start, the node applies the same entry again, after verifying
+ * that earlier entries have the same effects as before.
+ */
 function wayOut(callback: string): string {
   return (
     `No data is lost. Correct ${callback} so that it handles or refuses this case, and restart the nodes. ` +

@@ -30,7 +30,7 @@ export function skipsLostValues({ offset }: LoggedCommand): boolean {
  */
 export const SKIPS_IDS = 3;
 
-/** It affects the state, so it must never change. */
+/** How many past refusals the state keeps. It affects the replicated state, so it must never change. */
 const REMEMBERED = 1024;
 
 /** Returns the commands of both lists in the order of the log, each once. */

@@ -68,9 +68,12 @@ const EPOCH_MS = Date.UTC(2026, 0, 1);
 const MOST_MS = 1.3e12;
 const IDS_PER_MS = 100;
 const REVISIONS_PER_MS = 4000;
-/** Where the numbers begin if the clock says too little: beyond all that a cluster can have counted from 1. */
+/**
+ * The minimum offset, for a clock that is set too early: beyond all numbers that a cluster can have counted
+ * from 1.
+ */
 const LEAST_MS = 1e10;
-/** The same after an earlier restoration. */
+/** The minimum step beyond the numbers of an earlier restoration. */
 const STEP_MS = 10_000;
 
 /** Returns where the numbers of a cluster continue that is restored at `timeMs`. */

@@ -36,7 +36,7 @@ export function runQuery(
   bad.lastMissed = null;
   const asked = new Asked(state, checked, bytes, start);
   answerQuery(machine, bytes, start, end, out, asked);
-  // The machine may have caught the error.
+  // The machine may have caught a page error and answered anyway, so the miss is checked here.
   if ((bad.lastMissed as BadPage | null) !== null) {
     out.position = header;
     refuseUnread(out, frameRequestId(bytes, start), bad.lastMissed!);

@@ -6,7 +6,7 @@ import { type LiveView, LiveViews } from '../shared/live-views.ts';
 import { writeSession } from './session-codec.ts';
 import { Session, SESSION_TTLS_MS } from './session.ts';
 
-/** Time in which waiting clients find a new leader. All replicas must use the same. */
+/** The time that waiting clients get to find a new leader. All replicas must use the same value. */
 const RECONNECT_MS = 10_000;
 
 /**

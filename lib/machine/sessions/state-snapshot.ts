@@ -49,7 +49,7 @@ const FORMAT_PAUSED = 4;
 const FORMAT_REFUSALS = 5;
 const FORMAT_NARROW_PAUSES = 6;
 const FORMAT_AGES = 7;
-/** A restore may add a refusal for each second of a month. */
+/** The head can be large, because a restore may add a refusal for each second of a month. */
 const MAX_HEAD_BYTES = 32 << 20;
 /** Far above what the limits allow for one session; a longer record is damage. */
 const MAX_RECORD_BYTES = 1 << 30;

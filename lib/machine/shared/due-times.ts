@@ -37,10 +37,13 @@ type TimeForm = 'u48' | 'u64' | 'f64';
 export class DueTimes {
   readonly #map: KeyedMap;
   readonly #form: TimeForm;
-  /** Undefined: it must be looked up. A node asks for it in every turn. */
+  /** The cached earliest time, because a node reads it in every turn. Undefined if it must be looked up. */
   #firstMs: number | null | undefined;
   readonly #ahead = new ListPrefetch();
-  /** The `pausedKeys` of the pool that `#firstMs` is right for. All timers below `#from` are of such keys. */
+  /**
+   * The value of the pool's `pausedKeys` for which `#firstMs` is valid. All timers before `#from` belong to
+   * paused keys.
+   */
   #paused: readonly LostRange[] | null = null;
   #from: Uint8Array = NOTHING;
   #fromMs = -1;

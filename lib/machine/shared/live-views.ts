@@ -47,7 +47,10 @@ export class LiveViews<Item extends Tracked, Capture> {
     return view;
   }
 
-  /** Opens a view that keeps its captures by itself, and returns its number. Items with a lower `mark` are unchanged. */
+  /**
+   * Opens a view that keeps its captures itself, and returns its number. Items with a lower `mark` are
+   * unchanged.
+   */
   openWith(preserve: (item: Item) => void): number {
     const id = this.#ids.open();
     this.lastId = id;

@@ -32,7 +32,7 @@ export const AS_OBJECTS: ValueCodec = {
   read: decodeOrKeep,
 };
 
-/** What it reads are views on the answer. */
+/** Passes values through as msgpack. The values that it reads are views of the answer's bytes. */
 export const AS_BYTES: ValueCodec = {
   write: (out, value) => void out.bytes(value as Uint8Array),
   writeAll(out, values) {

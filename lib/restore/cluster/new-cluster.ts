@@ -56,7 +56,8 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
       '--voters cannot be combined with --cluster or --id: it is ' +
         'for replicas that share a dataDir and have no address list',
     );
-  // Replicas without a list know each other by names, which no other cluster may have.
+  // Autopilot replicas have no address list and identify each other by name. Random names cannot collide with
+  // another cluster's.
   const random = [randomUUID()];
   const addresses =
     voters === undefined
@@ -72,7 +73,8 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
   const restoration =
     (options.reuseIds === true ? 0 : Restoration.skipsIds) |
     (options.paused === false ? 0 : Restoration.pauses);
-  // Nodes whose first entries differ must not take each other for members.
+  // The cluster ID covers `restoration`, so that nodes with different first entries do not accept each other
+  // as members.
   const text = JSON.stringify([
     options.newId ?? '',
     source,
@@ -114,7 +116,7 @@ export interface ClusterSource {
   readonly facts?: object;
   /** Name of the state machine; undefined if it was not recorded. */
   readonly machine: string | undefined;
-  /** Whether it is known to have a user's code, whatever its name. */
+  /** Whether the state machine is known to contain user code, whatever its name. */
   readonly isOwn?: boolean | undefined;
   /** Whether pages of the data are lost. */
   readonly hasGaps: boolean;
@@ -151,7 +153,10 @@ function mayHaveReplicas(dataDir: string): boolean {
   return attempt(() => accessSync(dataDir, constants.W_OK)) !== null;
 }
 
-/** Nodes have different pages, so a node cannot leave out a queue that it cannot read. */
+/**
+ * Each node lays out its pages differently, so a node that skipped an unreadable queue would diverge from the
+ * others.
+ */
 const MAY_NOT_PAUSE =
   'if the pause of the queues needs a lost page, the new nodes stop with "cannot be read" before they answer any request. ' +
   'In that case, repeat this command with --no-paused and empty directories, and start no workers until you have checked the queues';

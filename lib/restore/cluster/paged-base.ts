@@ -13,12 +13,18 @@ import { PAGE_WAIT_MS } from '../replay/past-state.ts';
 
 /** A node loads less than this in a moment, and may never need page files for it. */
 const MIN_BYTES = 64 << 20;
-/** A base is in order, so hardly any page is needed twice. */
+/** A base is written in key order, so hardly any page is needed twice, and a small cache suffices. */
 const CACHE_BYTES = 32 << 20;
-/** With more that cannot be paged, as with a million stacks, the command would need as much memory as a node. */
+/**
+ * Above this much data that cannot be paged (a million stacks, for example), the command would need as much
+ * memory as a node.
+ */
 const MAX_UNPAGED_BYTES = 128 << 20;
 
-/** Whether the base is large, takes little memory, and is of exactly the machine that this command has. */
+/**
+ * Whether the base is large, needs little unpaged memory, and was written by exactly this command's built-in
+ * machine.
+ */
 export function isWorthPaging({ base, gaps }: RestorePoint, minBytes: number = MIN_BYTES): boolean {
   const { machine: name, hasAnswers, memoryBytes = Infinity, meta } = base.about;
   const { features = [] } = meta.config;

@@ -25,7 +25,7 @@ export class PlanBudget implements MemoryBudget {
   failure: Error | null = null;
   readonly #memory = processMemory();
   readonly #hardLimitBytes = this.#memory.limitBytes();
-  // Unlike a node, a plan can afford to take a soft limit seriously.
+  // Includes the soft memory limit: unlike a node, a plan can simply be abandoned when it reaches that limit.
   readonly #limitBytes = Math.min(this.#hardLimitBytes, process.constrainedMemory() || Infinity);
   readonly #heapBytes = this.#memory.heapLimitBytes;
   #nextMs = 0;
@@ -33,7 +33,7 @@ export class PlanBudget implements MemoryBudget {
   #bufferBytes = 0;
 
   constructor() {
-    // The young generation would grow to 128 MiB.
+    // Keeps V8's young generation from growing to 128 MiB.
     if (!hasNodeFlag(YOUNG_GENERATION)) setFlagsFromString('--semi-space-growth-factor=1');
   }
 

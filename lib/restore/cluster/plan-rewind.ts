@@ -37,7 +37,7 @@ async function makePlan(
   budget: PlanBudget,
 ): Promise<ShownPlan> {
   const newState = (): PastState => new PastState(undefined, budget);
-  // There may be millions of counters and stacks.
+  // Counters and stacks have no jobs, and there may be millions of them, so the plan skips them.
   const skips = ({ accumulates }: DataCopy): boolean => accumulates !== undefined;
   const state = newState();
   try {

@@ -14,8 +14,9 @@ export function volumeAround(directory: string): string | null {
 }
 
 /**
- * Makes `places` slots of the volume, and moves those of any other cluster aside: a replica runs whichever slot it finds.
- * `write` is told where to write each. Until all are whole, the slots stay as they are.
+ * Makes `places` slots of the volume, and moves those of any other cluster aside: a replica runs whichever
+ * slot it finds. `write` writes each slot to a draft directory, and the old slots stay unchanged until all
+ * drafts are complete.
  *
  * @throws CordwoodError `DIRECTORY_LOCKED` while a replica runs on one of the old slots
  */
@@ -28,7 +29,7 @@ export async function replaceSlots(
   const files = new SystemVolumeFiles(dataDir);
   const drafts = path.join(files.path, RESTORING);
   const draftOf = (directory: string): string => path.join(drafts, path.basename(directory));
-  // An hour of downloading must not end with this refusal.
+  // Checks for running replicas first, so that the command does not fail only after an hour of downloading.
   await withOldSlots(files, clusterId, () => undefined);
   await whileRestoring(files.path, async () => {
     for (const { directory } of places) fs.rmSync(draftOf(directory), { recursive: true, force: true });
@@ -61,7 +62,7 @@ export async function addSlots(
   write: () => Promise<void>,
 ): Promise<void> {
   const files = new SystemVolumeFiles(dataDir);
-  // A replica that waits in an empty slot will find the new ones.
+  // Empty slots are left alone: a replica that waits in one will find the new slots.
   const hasData = (slot: number): boolean => files.contentOf(slot) !== null;
   await withOldSlots(files, clusterId, () => undefined, hasData);
   await write();

@@ -9,7 +9,7 @@ import { StepProgress } from '../source/progress-disk.ts';
 
 export const NEVER_COPIED = 'locks, CRDTs, idempotency keys and the results of finished jobs';
 
-/** Finds what is to be copied. `onGap` is told if the backup lacks the names of some. */
+/** Finds the items to copy. Calls `onGap` if the backup lacks part of a list of names. */
 export async function itemsOf(
   source: CopySource,
   only: string | undefined,
@@ -109,7 +109,7 @@ export async function copyAll(
           onLeft: (what) => onLeft?.(item, what),
           jobs: item.jobs,
         }))
-          // A repeat must count the same steps, also for data that is kept.
+          // Kept data gets empty steps, so that a repeated restore counts the same number of steps.
           await sender.add(item, item.existing === 'kept' ? { ...step, body: new Uint8Array(0) } : step);
       } catch (error) {
         if (!(error instanceof UnreadablePage)) throw error;

@@ -35,11 +35,14 @@ type Target = { readonly kind: string; readonly as: string; readonly copy: DataC
  * Idempotency keys would not do: a cluster keeps too few, and keeps them after the restore has ended.
  */
 export class CopyProgress {
-  /** Of the counter. Its value is one more than the number of steps that are done. */
+  /** The name of the counter. Its value is one more than the number of completed steps. */
   readonly name: string;
   readonly #client: Client;
   readonly #prefix: string;
-  /** The counters of `guarded`, and the value that shows that they are still this command's. */
+  /**
+   * The names of the guard counters (see `guarded`). A guard belongs to this command while its value is
+   * `#ticket`.
+   */
   #guards: string[] = [];
   /** Set if the cluster was too full to store the guards. */
   #refusal: CordwoodError | null = null;
@@ -79,7 +82,8 @@ export class CopyProgress {
   /** Does nothing if this command has the guards already. */
   async claimGuards(items: readonly Target[]): Promise<void> {
     if (this.#guards.length > 0) return;
-    // With three digits, the guards of any number of queues fit into one transaction.
+    // Three hex digits allow at most 4,096 guards, so the guards of any number of queues fit into one
+    // transaction.
     const queues = items.filter(({ copy }) => copy.jobs).map(({ as, kind }) => hashOf([kind, as], 3));
     const guards = [hashOf(this.#prefix), ...new Set(queues)].map((key) => `${PROGRESS_PREFIX}guard:${key}`);
     const removals = guards.map((name) => encoded(Counters.delete, { name }));
@@ -111,7 +115,7 @@ export class CopyProgress {
    * Resolves to the number of steps that an interrupted restore has done; to null if there was none.
    * `destination` is that of the client.
    *
-   * @throws CordwoodError `CONFLICT` if that was of another state
+   * @throws CordwoodError `CONFLICT` if the interrupted restore used another restore point or mode
    */
   async find(destination: Destination): Promise<number | null> {
     const [name] = await this.#names(this.#prefix);
@@ -137,11 +141,15 @@ export class CopyProgress {
     await Promise.all(
       stacks.map((item) => tryOn(this.#client, Counters.add, { name: this.#markOf(item), by: 1 })),
     );
-    // Of two commands that both added 1, each would take the other's for a step that is done.
+    // Creates the counter conditionally. If two commands both added 1, each would mistake the other's
+    // addition for a completed step.
     await this.#commit(this.transactionOf(-1, 0, []));
   }
 
-  /** A stack that the interrupted restore has begun to fill exists by now, and must still be completed. */
+  /**
+   * Clears `existing` for the stacks that the interrupted restore began to fill: they exist now, but must
+   * still be completed.
+   */
   async recallMissing(items: readonly Target[]): Promise<void> {
     for (const item of items.filter(({ kind }) => kind === 'stack'))
       if ((await tryOn(this.#client, Counters.get, { name: this.#markOf(item) }))!['value'] !== 0)
@@ -156,8 +164,8 @@ export class CopyProgress {
   }
 
   /**
-   * Returns the transaction that takes the steps from `done` to `next` with these commands. It fails if one before it has,
-   * so several can be under way.
+   * Returns the transaction that applies `commands` and advances the progress from `done` to `next`. It fails
+   * if an earlier transaction has failed, so several can be in flight.
    */
   transactionOf(done: number, next: number, commands: readonly Uint8Array[]): Uint8Array {
     const { name } = this;
@@ -180,7 +188,10 @@ export class CopyProgress {
     if (answer.status !== Status.ok) resultOf(Counters.add, { name: this.name }, answer);
   }
 
-  /** Without an item: the prefix of all marks. */
+  /**
+   * Returns the name of the counter that marks `item` as missing; without an item, the prefix of all such
+   * names.
+   */
   #markOf(item?: Target): string {
     return `${PROGRESS_PREFIX}missing:${hashOf(this.#prefix)}:${item === undefined ? '' : hashOf(item.as, 24)}`;
   }

@@ -80,10 +80,16 @@ export class CopySender {
   readonly #client: Client;
   readonly #progress: CopyProgress;
   readonly #receipts: Receipts | null;
-  /** The steps in flight outside transactions. Their receipts follow them, while their queue is still paused. */
+  /**
+   * The steps that were sent outside transactions. Their receipts are sent afterwards, while their queue is
+   * still paused.
+   */
   readonly #unnoted: ItemStep[] = [];
   readonly #onBytes: (bytes: number) => void;
-  /** Of the steps that add data: how many an earlier attempt has done, how many have been sent, and how many have come. */
+  /**
+   * Counts of the steps that add data: done by an earlier attempt (`#doneBefore`), done or sent (`#done`),
+   * and passed to `add` (`#seen`).
+   */
   readonly #doneBefore: number;
   #done: number;
   #seen = 0;
@@ -181,7 +187,7 @@ export class CopySender {
 
   #send(body: Uint8Array, onAnswer: (answer: Answer) => void): void {
     const sent = this.#client.command(body).then(onAnswer);
-    // It is awaited with its window.
+    // Prevents an unhandled rejection. `#settle` reports the failure.
     sent.catch(() => undefined);
     this.#sent.push(sent);
   }
@@ -202,7 +208,7 @@ export class CopySender {
 
 function count([item, step]: ItemStep, answer: Answer): void {
   const kept = step.kept?.(answer) ?? 0;
-  // Other statuses are results, as that a stack exists already.
+  // Other statuses are results and not errors, such as that a stack already exists.
   if (errorCodeOfStatus(answer.status) !== undefined && kept === 0)
     throw refused(item, answer.status, decodeValue(answer.body));
   step.onAnswer?.(answer);

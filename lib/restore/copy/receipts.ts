@@ -77,7 +77,10 @@ function substitutesOf(key: unknown, ids: unknown): Substitutes[] {
     : [];
 }
 
-/** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */
+/**
+ * Records what restores have added to the cluster. Nothing else shows that a counter was restored, or a job
+ * whose copy has since finished.
+ */
 export class Receipts {
   readonly #client: Client;
   readonly #origin: readonly [clusterId: string, namespace: string];
@@ -92,7 +95,8 @@ export class Receipts {
     this.#client = client;
     this.#isBeside = isBeside;
     this.#origin = [clusterId, namespace];
-    // Jobs keep their IDs. One that an earlier receipt names was back in that state, and has been removed again.
+    // Receipts up to this revision are ignored. Jobs keep their IDs, so a job in such a receipt had returned
+    // before the restore point, and was removed again later.
     this.#afterRevision = revision;
   }
 

@@ -27,7 +27,10 @@ export class ValuesInProgress {
     this.#counts.set(stack, (this.#counts.get(stack) ?? 0) + 1);
   }
 
-  /** Moves them back onto their stacks in the loaded state of a backup. `onGap` is told if the backup lacks some. */
+  /**
+   * Moves the taken values back onto their stacks in the loaded state of a backup. Calls `onGap` if the
+   * backup lacks some.
+   */
   returnAll(source: CopySource, onGap: (what: string) => void): this {
     // The prefix of a name that is too long for a worker could exceed the limit for names.
     for (const stack of [...this.#chosen].filter(canNameLock)) {
@@ -45,7 +48,7 @@ export class ValuesInProgress {
     return this;
   }
 
-  /** The state may be from before there was `move`. */
+  /** Uses pop and push, because the state may predate the `move` operation. */
   #moveBack(source: CopySource, name: string, size: number, stack: string): void {
     for (let left = size; left > 0; left--) {
       runOn(source, Stacks.push, { name: stack, value: runOn(source, Stacks.pop, { name })!['value'] });

@@ -23,7 +23,7 @@ import { badLine } from './read-lines.ts';
 import { Spool } from './spool.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
-/** Of stacks, maps and queues, whose names are kept in memory. */
+/** The limit on stacks, maps and queues together, because their names are kept in memory. */
 export const MAX_IMPORTED_NAMES = 2_000_000;
 const NO_REASON = new Uint8Array(0);
 
@@ -58,7 +58,10 @@ export class ImportPlan {
   lines = 0;
   bytes = 0;
   readonly #steps = stepSpool();
-  /** Settings follow the jobs, because a queue may hold more than `maxJobs`. So do schedules, which use up job IDs. */
+  /**
+   * Steps that are sent after all jobs: queue settings, because a queue may hold more jobs than `maxJobs`,
+   * and schedules, because they use up job IDs.
+   */
   readonly #lastSteps = stepSpool();
   readonly #keys = new UniqueKeys();
   /** For each stack, map and queue: its index in `sizes`. */
@@ -67,7 +70,7 @@ export class ImportPlan {
   readonly #lasts: boolean[] = [];
   readonly #hash = createHash('sha256');
   readonly #out = new ByteWriter();
-  /** Of the line that is being added. */
+  /** The number and namespace of the line that is being added. */
   #number = 0;
   #namespace = '';
 

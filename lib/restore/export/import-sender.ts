@@ -124,7 +124,8 @@ export class ImportSender {
 
   #send(body: Uint8Array, onAnswer: (answer: Answer) => void): void {
     const sent = this.client.command(body).then(onAnswer);
-    // It is awaited in its turn, so that the first failure is the one that is reported.
+    // Prevents an unhandled rejection. `#flush` awaits the commands in order, and so reports the first
+    // failure.
     sent.catch(() => undefined);
     this.#sent.push(sent);
   }

@@ -23,7 +23,7 @@ import { endOf, opaqueJson, parseIsoTime, taggedJson, untagged } from './tagged-
 export const FORMAT_VERSION = 1;
 /** Enough for the largest string, even if each of its bytes needs a six-character escape. */
 export const MAX_LINE_BYTES: number = 32 << 20;
-/** The rest of a line is shorter than the difference. */
+/** Leaves 1 MiB for the other fields of a line. */
 const MAX_VALUE_TEXT_BYTES = MAX_LINE_BYTES - (1 << 20);
 /** A `$map` takes three levels of JSON. */
 const MAX_LINE_DEPTH = 3 * (Limits.maxValueDepth + 1);

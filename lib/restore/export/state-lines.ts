@@ -24,7 +24,8 @@ export const STATE_LINES: Readonly<Record<Kind, LinesOf>> = {
   *stack(source, name, onLeft) {
     const size = runOn(source, Stacks.size, { name })!['size'] as number;
     if (size === 0) yield { type: 'stack', name, empty: true };
-    // The file begins at the bottom. A pop that meets a gap takes the values above it along.
+    // The export lists a stack from the bottom, so the popped values are spooled and reversed. With gaps,
+    // values are popped singly: a `popMany` that meets a gap would also lose the values above it.
     const count = source.hasGaps ? 1 : POPPED_AT_ONCE;
     const popped = new Spool<Uint8Array>();
     try {

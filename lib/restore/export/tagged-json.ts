@@ -77,7 +77,7 @@ function scalarJson(bytes: Buffer, start: number, end: number): string {
   }
   const value = decodeValue(bytes, start, end) as number | bigint | boolean | null;
   const text = Object.is(value, -0) ? '-0' : String(value);
-  // jq and JavaScript would round the first, and turn a float without a fraction into an integer.
+  // jq and JavaScript would round a bigint, and turn a float without a fraction into an integer.
   if (typeof value === 'bigint') return `{"$int":"${text}"}`;
   if (type === FLOAT64 && !/[.e]/.test(text)) return `{"$float":"${text}"}`;
   return type === FLOAT32 ? `{"$float32":"${text}"}` : text;

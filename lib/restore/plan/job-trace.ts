@@ -21,7 +21,7 @@ import type { PastState } from '../replay/past-state.ts';
 import { DeletionOrder } from './deletion-order.ts';
 import type { LaterLog } from './later-log.ts';
 
-/** The last thing that the logs record of a job. */
+/** The last state of a job that the logs record. */
 export interface Fate extends SourceJob {
   /**
    * `refused`: the job's transaction has no effect in the running cluster. `unrecorded`: the logs have a gap in which the job
@@ -49,7 +49,7 @@ export interface TracedQueue {
   readonly source: CopySource;
   readonly item: Item;
   readonly fates: Map<JobId, Fate>;
-  /** Of its last drop. */
+  /** The revision at which the queue was last dropped; 0 if it was not. */
   dropRevision: number;
   /** The schedules that have added a job since the restore point. */
   readonly fired: Set<string>;
@@ -91,11 +91,16 @@ export class JobTrace {
   readonly #queues: ReadonlyMap<string, TracedQueue>;
   readonly #scope: TraceScope;
   readonly #deletions = new DeletionOrder();
-  /** The jobs of each queue by their keys, from the first later job with a key on. */
+  /**
+   * For each queue, its jobs by key. Built when the first job with a key is added after the restore point.
+   */
   readonly #keyed = new Map<TracedQueue, Map<string, Fate[]>>();
   readonly #sources: ReadonlyMap<string, CopySource>;
   readonly #deps: TraceDeps;
-  /** The map for the records of failures. It is in the sources, because they are paged. */
+  /**
+   * The name of a temporary map for failure records. It is stored in the source states, because those are
+   * paged to disk.
+   */
   readonly #records = randomUUID();
   #at: Position = { index: 0, revision: 0, isTransaction: false };
 
@@ -215,7 +220,8 @@ export class JobTrace {
       this.#readReports(command, null);
       const deletions = this.#scope.commands.deletionsIn(command);
       for (const deletion of deletions) this.#deletions.add(deletion);
-      // Other jobs may get the same IDs.
+      // Once a queue has been dropped or emptied, other jobs may get the same IDs, so later reports are not
+      // about these jobs.
       for (const { fates } of this.#queuesOf(deletions, true))
         for (const fate of fates.values()) fate.removal ??= this.#at;
     });
@@ -265,7 +271,10 @@ export class JobTrace {
     };
   }
 
-  /** Notes that a later job has this key. While a job is in its queue, such a job is its successor, and not its substitute. */
+  /**
+   * Notes that a job added after the restore point has this key. It may replace the work of a removed job
+   * with that key; for a job that is still queued, it is only a successor.
+   */
   #noteKey(queue: TracedQueue, key: string): void {
     let byKey = this.#keyed.get(queue);
     if (byKey === undefined) {
@@ -320,7 +329,8 @@ export class JobTrace {
         if (!queue) continue;
         const { cancelled = [], reported = [], required = [], succeeded = [] } = report;
         for (const id of reported) if (queue.fates.has(id)) (queue.item.jobs!.reported ??= new Set()).add(id);
-        // A cancellation that found nothing still says what the app wants. One that found another job does not.
+        // A cancellation that found no job still shows that the app wants this job cancelled. A cancellation
+        // that removed another job with the same ID does not.
         for (const fate of cancelled.flatMap((id) => queue.fates.get(id) ?? []))
           fate.isCancelled ||= fate.removal === this.#at || (isApplied === false && conditions === null);
         for (const [id, token] of [...succeeded, ...required.map((each) => [each, null] as const)]) {
@@ -329,7 +339,8 @@ export class JobTrace {
             fate?.removal === undefined
               ? isApplied === null
               : fate.state === 'held' && (token ?? fate.token) === fate.token;
-          // The handler has run to its end, unless its transaction was refused first: it may have caught that error.
+          // The report shows that the handler finished. A job whose transaction was refused stays `refused`,
+          // because its handler may have caught that error.
           if (fate === undefined || !isOfJob || ['refused', 'finished'].includes(fate.state)) continue;
           const mayLackData =
             fate.removal !== undefined &&

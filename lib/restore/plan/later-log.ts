@@ -17,14 +17,20 @@ export interface LaterLog {
   readonly index: number;
   /** The last entry of the earlier logs that this one has inherited, if that is recorded. */
   readonly forkIndex: number | undefined;
-  /** Whether it reaches the present of the running cluster. Without one: whether no other history has continued it. */
+  /**
+   * Whether this log reaches the present state of the running cluster. Without a running cluster: whether no
+   * other history has continued it.
+   */
   isCurrent(): Promise<boolean>;
   entries(last?: number): AsyncIterable<LogSlice>;
   /** Resolves to the content of the state at the end of the history, from a base that is not after `index`. */
   content(): Promise<PastContent>;
 }
 
-/** For a read of a later log that only adds warnings. The state right before damage, or before two branches part, can still be restored. */
+/**
+ * Ignores an `Obstacle` in a read of a later log that only adds warnings. The state just before damage, or
+ * before two branches diverge, can still be restored.
+ */
 export function unlessObstacle(error: unknown): void {
   if (!(error instanceof Obstacle)) throw error;
 }

@@ -8,7 +8,7 @@ import type { Item } from '../copy/copy-sender.ts';
 import type { PlanFacts, Selection } from './plan-facts.ts';
 import { hasWork, openRunsIn } from './plan-runs.ts';
 
-/** A queue may be replaced because a bug has flooded it. */
+/** Limits the list, because a queue may be replaced after a bug has flooded it with jobs. */
 const MOST_LISTED = 100_000;
 
 /** Sets `deleted` of each queue and workflow that `--replace` deletes in the cluster of `client`. */
@@ -23,7 +23,7 @@ export async function planDeletions(
       for await (const id of newerIds(client, source, item, facts))
         if (item.deleted.push(id) === MOST_LISTED) throw new Error(`the list ends after ${MOST_LISTED} IDs`);
     } catch (error) {
-      // A replacement is also the remedy for data that cannot be read.
+      // Only a warning, because `--replace` is also the remedy for data that cannot be read.
       const what = `the ${item.copy.noun} ${item.as}`;
       facts.warn(oneLine(`--replace may delete more of ${what} than is listed: ${messageOf(error)}`));
     }

@@ -23,7 +23,7 @@ export interface PlanFacts extends TraceDeps {
   readonly destination?: Destination;
   /** Whether the jobs go to another name. Such a copy has all of them, so the logs only say which ones it repeats. */
   readonly isBeside?: boolean;
-  /** Whether that cluster is the one of the backup, or descends from it. */
+  /** Whether the destination cluster made the backup, or descends from the cluster that did. */
   readonly isRelated: boolean;
   /** Null if the token does not permit notes. */
   readonly receipts: Receipts | null;

@@ -15,9 +15,9 @@ export function hasWork({ copy, kind, name }: Item): boolean {
 }
 
 /**
- * Sets `runs` of each workflow. A job of a workflow only wakes its run, so the run is what a restore may repeat. Every run that
- * comes back is listed, because a step may have begun without a record. A run that has ended since comes back, too: that is how
- * a run that has failed for lost data is repaired.
+ * Sets `runs` of each workflow. A workflow job only wakes its run, so the run is what a restore may repeat.
+ * Every restored run is listed, because a step may have begun without a record. A run that has ended since
+ * the restore point is restored too, which repairs a run that failed because of lost data.
  */
 export async function planRuns(selections: readonly Selection[], facts: PlanFacts): Promise<void> {
   const { client, logs, mode } = facts;
@@ -29,7 +29,7 @@ export async function planRuns(selections: readonly Selection[], facts: PlanFact
       if (client !== null && mode !== 'replace')
         await forAll(ids, async (id) => {
           const head = tryOn(client, Maps.get, { name: item.as, key: new RunKeys(id).head });
-          // A head that cannot be read is there, and the copy reports what is wrong with it.
+          // An unreadable head counts as present, and the copy reports the error.
           if ((await head.catch(() => true)) !== null) runs.present += Number(runs.unknown.delete(id));
         });
       if (runs.unknown.size > 0) missing.set(`${namespace} ${item.name}`, runs);

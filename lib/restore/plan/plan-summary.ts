@@ -30,7 +30,7 @@ const LIMITATION = [
 ];
 const LABEL_COLUMNS = 12;
 const SCREEN_COLUMNS = 80;
-/** More items of one kind share a line. */
+/** If a kind has more items than this, they share one line. */
 const MOST_LINES = 10;
 
 /** The totals of a plan, with which a command ends its output. */

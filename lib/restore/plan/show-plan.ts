@@ -15,7 +15,7 @@ const ACTIONS: Readonly<Record<JobAction, string>> = {
   skip: 'will be skipped',
 };
 
-/** Why a job may have run, for each verdict with which it may have. */
+/** For each verdict under which a job may have run, the reason to print. */
 const REASONS: readonly (readonly [Verdict, string])[] = [
   ['held', 'had been given to a worker that has not reported success'],
   ['doubted', 'reported success after other data was deleted too, so the handler may have done nothing'],
@@ -25,7 +25,7 @@ const REASONS: readonly (readonly [Verdict, string])[] = [
   ['finished', 'finished after the restore point'],
 ];
 const UNFINISHED: readonly Verdict[] = ['waiting', 'failed', 'cancelled', 'refused'];
-/** Keys are longer than IDs. */
+/** The most keys to print. Fewer than for IDs, because keys are longer. */
 const MOST_KEYS = 20;
 
 export interface ShownPlan {

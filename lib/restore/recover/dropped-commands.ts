@@ -14,12 +14,15 @@ import type { DroppedCommand, Trial } from './trial-replay.ts';
 const MAX_SHOWN = 100;
 const MAX_LINE_CHARS = 240;
 const MAX_DEPTH = 16;
-/** A configuration also goes into the manifests of snapshots, which must stay small. */
+/** Amendments are stored in configurations, which also go into snapshot manifests and must stay small. */
 const COMMANDS_PER_AMENDMENT = 2000;
 
 const LABELS = { 'needs lost data': 'DROPPED', fails: 'FAILS', timers: 'POSTPONED' } as const;
 
-/** Returns the amendments that make the new nodes do what the trial did. Each holds them at the first loss until they have it. */
+/**
+ * Returns the amendments that make the new nodes refuse the same commands as the trial. Each amendment stops
+ * a node at the first loss until the node has received its outcome.
+ */
 export function amendmentsOf({ firstLoss: index, refused }: Trial): Amendment[] {
   const length = index === Infinity ? 0 : Math.max(1, Math.ceil(refused.length / COMMANDS_PER_AMENDMENT));
   return Array.from({ length }, (_, i) => ({
@@ -101,7 +104,7 @@ function show(value: unknown): string {
   return inspect(readable(value, 0), { depth: null, breakLength: Infinity, compact: true });
 }
 
-/** Commands have keys, and other commands, as bytes. */
+/** Decodes byte arrays for display, because commands hold keys and nested commands as bytes. */
 function readable(value: unknown, depth: number): unknown {
   if (depth === MAX_DEPTH) return value;
   if (Array.isArray(value)) return value.map((item) => readable(item, depth + 1));

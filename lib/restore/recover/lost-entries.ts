@@ -29,7 +29,10 @@ export function describeDoubt({ index, size, why }: DoubtfulEntry): string {
     : `UNCERTAIN: entry ${index} and some earlier entries may never have been committed.`;
 }
 
-/** See `standInsOf`. The last place of each range, if it is free, tells the new cluster of the loss. */
+/**
+ * See `standInsOf`. The last entry of each lost range, unless it already has a stand-in, tells the new
+ * cluster of the loss.
+ */
 export function standInsFor(log: SalvagedLog): Map<number, StandIn> {
   const features = log.lost.length === 0 ? null : lostFeatures(log);
   const config = features && { ...(log.config ?? bootstrapOf(log.identity.members)), features };
@@ -41,7 +44,10 @@ export function standInsFor(log: SalvagedLog): Map<number, StandIn> {
   return standIns;
 }
 
-/** Returns the features that the node has used, if no entry that is left activates them. */
+/**
+ * Returns the features that the node has used if the surviving entries do not activate them all; otherwise
+ * null.
+ */
 function lostFeatures({ config, identity }: SalvagedLog): readonly string[] | null {
   const used = identity.features ?? [];
   return used.every((feature) => covers(config?.features ?? [], feature)) ? null : used;

@@ -13,7 +13,10 @@ import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { describePlace, type Store, storesOf } from '../../node/repair/stores.ts';
 import { ownPartsIn, withStandIns } from '../replay/past-machine.ts';
 
-/** A snapshot without page files is loaded into memory. A larger one has gaps only until a restored node takes its first. */
+/**
+ * The size limit for loading a snapshot without page files, which is held in memory. A larger one has gaps
+ * only until a restored node takes its own first snapshot.
+ */
 const MAX_LOADED_BYTES = 64 << 20;
 
 const UNNAMED =
@@ -23,7 +26,10 @@ const UNNAMED =
 export interface LostPages {
   /** In words for people. */
   readonly names: readonly string[];
-  /** Whether damaged records have cost nothing else. Only its own code can read the tables of a user's machine. */
+  /**
+   * Whether `names` covers all damaged records. The tables of a custom state machine can be read only with
+   * its code.
+   */
   readonly isComplete: boolean;
 }
 
@@ -47,7 +53,7 @@ export async function lostPagesOf(disk: Disk, report: DirectoryReport, index?: n
         )
       : null;
   if (names !== null && own.length === 0) return { names, isComplete: !state.pager.bad.isFull };
-  // The node itself has noted its gaps, as the file 0.
+  // The node records its gaps as damage to page file 0.
   const hasGaps = attempt(() => new SavedStates(disk, report.path).readDamaged())?.includes(0) === true;
   return { names: [...(names ?? []), ...(hasGaps ? [UNNAMED] : [])], isComplete: false };
 }
@@ -84,7 +90,10 @@ function* namesIn(state: ReplicatedState): Generator<string> {
       : describePlace(found.store, found.place);
 }
 
-/** Yields where the bad pages are, except those below others. Null stands for those that belong to no part. */
+/**
+ * Yields the place of each bad page, except those below another bad page. Yields null for a pool that belongs
+ * to no part.
+ */
 export function* placesIn({ machine, pager }: ReplicatedState): Generator<{
   readonly page: BadPage;
   readonly store: Store;
@@ -105,7 +114,7 @@ export function* placesIn({ machine, pager }: ReplicatedState): Generator<{
   }
 }
 
-/** The content of a snapshot's file goes on with its page files. */
+/** Yields the first `bytes` of a snapshot's content, which would otherwise continue with its page files. */
 function* firstBytes(chunks: Iterable<Uint8Array>, bytes: number): Generator<Uint8Array> {
   for (const chunk of chunks) {
     yield Buffer.from(chunk.subarray(0, bytes));
@@ -113,7 +122,7 @@ function* firstBytes(chunks: Iterable<Uint8Array>, bytes: number): Generator<Uin
   }
 }
 
-/** It keeps its descriptors in `open`. */
+/** Returns a device that cannot write. It adds its file descriptors to `open`, for the caller to close. */
 function readOnlyDevice(disk: Disk, path: string, open: Set<number>): PageDevice {
   const reading: Partial<Disk> = {
     exists: disk.exists.bind(disk),

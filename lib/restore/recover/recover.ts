@@ -44,7 +44,7 @@ export interface RecoverOptions extends NewClusterOptions {
 }
 
 interface TriedPlan extends RecoveryPlan {
-  /** That of the best directory. */
+  /** The trial replay of the best directory. */
   readonly trial: Trial;
   /** Whether the nodes of all directories would wait at the same entry, so that even a majority needs the recovery. */
   readonly isBlocked: boolean;
@@ -191,7 +191,8 @@ async function carryOut(
   const { term, config, trial } = plan;
   const restoration = cluster.restoration | (trial.firstLoss < Infinity ? Restoration.lostEntries : 0);
   const successor = { ...cluster, restoration, amendments: amendmentsOf(trial) };
-  // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
+  // Every entry in the log is kept, even if it may not have been committed. The added entries define the new
+  // members.
   const added = firstEntries(successor, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {
     ...best.beginning({ term, vote: 0 }, added, standInsFor(best)),

@@ -24,7 +24,10 @@ import { SERVER_MACHINE } from '../../util/default-machine.ts';
 import { standInsFor } from './lost-entries.ts';
 import { placesIn, withSnapshot } from './lost-pages.ts';
 
-/** The old directory must not change, so all pages that the log touches stay in memory. They may take this share of the host's. */
+/**
+ * The share of the process's memory limit that the replay may use. The old directory must not change, so all
+ * pages that the log touches stay in memory.
+ */
 const MEMORY_SHARE = 1 / 2;
 const LEAST_MEMORY_BYTES = 2 ** 31;
 /** An offset at which no frame can begin. It gives an entry a list of refusals, without which `screen` is not called. */
@@ -67,7 +70,7 @@ export async function tryReplay(
   const snapshot = log.report.snapshots.find((each) => each.snapshot?.meta.index === log.committedIndex);
   try {
     const replay = new Replay(log, firstLoss);
-    // A command that meets a bad page leaves the state half changed, so the replay begins again without it.
+    // A command that meets a bad page leaves the state half changed, so the replay restarts without it.
     for (;;) {
       const state = new ReplicatedState(await makeMachine());
       const run = (): Trial | null => replay.run(state);
@@ -90,12 +93,18 @@ class Replay {
   readonly #amended: ReadonlyMap<Index, readonly LoggedCommand[]>;
   readonly #maxMemoryBytes = Math.max(LEAST_MEMORY_BYTES, MEMORY_SHARE * processLimitBytes());
   readonly #refused = new Map<Index, number[]>();
-  /** The lost records that have stopped a command. Later commands that need them are predicted, to save one replay each. */
+  /**
+   * The lost records that have already stopped a command. Later commands that are forecast to need them are
+   * refused at once, which saves a replay for each.
+   */
   readonly #inTheWay = new Set<string>();
   #last: LoggedCommand = { index: 0, offset: 0 };
   #firstLoss: Index;
   #blockedAt: Index = Infinity;
-  /** From here on, entries run without the lost bodies of jobs, as the new nodes will agree by themselves. */
+  /**
+   * From this index on, entries are applied without the lost job bodies, as the new nodes will agree to do
+   * automatically.
+   */
   #skipsValuesFrom: Index = Infinity;
 
   constructor(log: SalvagedLog, firstLoss: Index) {
@@ -180,7 +189,10 @@ class Replay {
     return true;
   }
 
-  /** Whether no earlier run has got past this command. One that has run needs no forecast, which might be wrong. */
+  /**
+   * Whether no earlier run has got past this command. A command that has already run needs no forecast, which
+   * might be wrong.
+   */
   #isNew(index: Index, offset: number): boolean {
     return (index - this.#last.index || offset - positionOf(this.#last.offset)) >= 0;
   }

@@ -30,11 +30,14 @@ export interface DestructiveCommand {
   readonly command: string;
   /** What `cordwood undo` calls it: the index, and its number if the entry has several. Absent if it cannot be undone. */
   readonly undo?: string;
-  /** Instead of `undo`: why not, and what brings the data back. */
+  /** Set instead of `undo`: why the command cannot be undone, and how to restore the data. */
   readonly remedy?: string;
   /** With `remedy`: the options of the `cordwood restore` that copies the data to another name. */
   readonly restore?: readonly string[];
-  /** The same for the first commands right after it that look alike. They are its later pieces, or repeat it. */
+  /**
+   * The `undo` names of the first few identical commands that directly follow. They are later pieces of this
+   * deletion, or repeat it.
+   */
   repeats?: string[];
   /** The first entries in which its client sent it again. The cluster applied at most one of all copies. */
   duplicates?: string[];
@@ -65,12 +68,21 @@ interface FirstCopy {
   isEarly: boolean;
 }
 
-/** No such command is longer, and decoding every job would take as long as a restore. */
+/**
+ * No destructive command is longer. Longer ones are not decoded, because decoding every job would take as
+ * long as a restore.
+ */
 const MAX_COMMAND_BYTES = 4096;
-/** A large deletion takes many commands. */
+/**
+ * Identical commands within this time are listed as one deletion, because a large deletion takes many
+ * commands.
+ */
 const SAME_MS = 5000;
 const MOST_REPEATS = 5;
-/** Of routine deletions, only the latest are listed: so many of the same command, and so many different commands. */
+/**
+ * Only the latest routine deletions are listed: `MOST_ALIKE` of each command, and `MOST_ROUTINES` different
+ * commands.
+ */
 const MOST_ALIKE = 3;
 export const MOST_ROUTINES = 1000;
 
@@ -120,7 +132,7 @@ export class DestructiveCommands {
   /** For each copy that a client has sent again, the first copy in the log. Both are named as `undo` is. */
   readonly originals: Map<string, string> = new Map();
   readonly #found: DestructiveCommand[] = [];
-  /** In the order of their last use. */
+  /** Routine deletions by namespace and command, least recently seen first. */
   readonly #routines = new Map<string, DestructiveCommand[]>();
   readonly #resent = new ResentCommands<FirstCopy>();
   readonly #readers: ReadonlyMap<number, Reader>;
@@ -207,7 +219,7 @@ export class DestructiveCommands {
   #readerOf({ conditions }: LoggedCommand, op: number): Reader | undefined {
     const reader = this.#readers.get(op);
     if (conditions === null || op === MapOp.clearAtOnce || reader?.[2] === true) return reader;
-    // A worker that holds a job removes a run because that has expired.
+    // A transaction that holds a job is a worker's removal of an expired run, and is not listed.
     if (op !== MapOp.put || conditions.some((each) => opIn(each) === Queues.expectJob.op)) return undefined;
     return ['map', runDeletionOf];
   }

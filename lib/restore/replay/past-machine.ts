@@ -28,12 +28,17 @@ export function knownFeatures(machine: StateMachine): string[] {
   return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
 }
 
-/** A machine may have `pools` with another meaning: see `adapt`. */
+/**
+ * Checks the shape of the pool too, because a custom machine may use `pools` for something else: see `adapt`.
+ */
 function isPoolOfOtherVersion(pool: unknown): boolean {
   return typeof pool === 'object' && pool !== null && 'pageTo' in pool && !(pool instanceof SlabPool);
 }
 
-/** Resolves to the machine that the module of `--machine` makes. `restore` has always taken one of any version. */
+/**
+ * Resolves to the machine that the `--machine` module creates. `anyVersion` is for `restore`, which has
+ * always accepted a machine from any version of Cordwood.
+ */
 export async function importMachine(
   file: string,
   { anyVersion = false }: { anyVersion?: boolean } = {},
@@ -54,7 +59,10 @@ export async function importMachine(
   }
 }
 
-/** Returns a maker of machines for further replays. A module that reuses a part would overwrite the state in `first`. */
+/**
+ * Returns a factory of machines for further replays. The factory resolves to undefined if the module reuses a
+ * part, because a replay would then overwrite the state in `first`.
+ */
 export function furtherMachines(
   file: string | undefined,
   first: StateMachine | undefined,
@@ -93,7 +101,7 @@ export function refuseLaterLevels(features: readonly string[], known: readonly s
   );
 }
 
-/** Returns the built-in machine, with a part for each name that passes over its data and refuses its commands. */
+/** Returns the built-in machine, with a part for each name that skips its data and refuses its commands. */
 export function withStandIns(names: readonly string[]): StateMachine {
   const refuse: MachinePart['apply'] = (_bytes, _start, _end, out) => {
     writeText(out, 'Unknown operation.');
@@ -113,14 +121,18 @@ export function withStandIns(names: readonly string[]): StateMachine {
 }
 
 /**
- * Compares what the commands of an entry answer here with what they did in the cluster. A user's part changes no built-in data,
- * so that can mostly be computed without it. But its timers take revisions, which may decide a later compare-and-set.
+ * Compares the answers of replayed commands with their answers in the cluster. A custom part changes no
+ * built-in data, so that data can usually be computed without the part. However, the part's timers consume
+ * revisions, which may decide a later compare-and-set.
  */
 export class AnswerComparison implements ChangeObserver {
   /** Entries with commands whose answers the backup lacks. */
   unchecked = 0;
   readonly #hasStandIns: boolean;
-  /** For each command of this entry: whether it is the user's. Such data is not restored, so it may differ, as with a clock. */
+  /**
+   * For each command of this entry: whether it belongs to a custom part. Such data is not restored, so its
+   * answers may differ, for example if they depend on a clock.
+   */
   #skipped: boolean[] = [];
 
   constructor(hasStandIns: boolean) {
@@ -143,7 +155,7 @@ export class AnswerComparison implements ChangeObserver {
       if (skipped.length > 0) this.unchecked++;
       return skipped.length === 0 || !this.#hasStandIns;
     }
-    // A timer that has written comes first.
+    // Each command has a 4-byte digest. If a timer has written, its digest precedes those of the commands.
     const [own, old] = [digests, record.digests].map(({ length }) => length - 4 * skipped.length) as [
       number,
       number,

@@ -38,7 +38,7 @@ export const PAGE_WAIT_MS = 60_000;
 
 export interface PastContent {
   readonly machine: string;
-  /** Those of `content`. */
+  /** The features that are active in `content`. */
   readonly features: readonly string[];
   /** See `AboutBase.hasAnswers`. */
   readonly hasAnswers: boolean;
@@ -59,7 +59,7 @@ export function contentOf(point: RestorePoint): PastContent {
   };
 }
 
-/** Steps into a replay. */
+/** Observes the commands of a replay, and can stop it. */
 export interface ReplayWatcher {
   /** The first entry that it wants to see. */
   readonly index: number;
@@ -125,7 +125,7 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
   try {
     applyRecord(state, index, bytes, at, []);
   } catch (cause) {
-    // Only gaps have no file.
+    // File number 0 stands for a gap in the backup. Any other failure is rethrown.
     if (state.pager.lost?.file.number !== 0) throw cause;
     const text =
       `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} ` +
@@ -149,7 +149,7 @@ const UNCHECKED: MemoryBudget = { cacheBytes: CACHE_BYTES, check: () => undefine
 /** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
 export class PastState {
   #state!: ReplicatedState;
-  /** Bypasses the watcher. */
+  /** The machine's original `apply`, which bypasses the watcher. */
   #apply!: StateMachine['apply'];
   readonly #scratch: Scratch;
   readonly #budget: MemoryBudget;
@@ -237,7 +237,7 @@ export class PastState {
         `the backup needs "${unknown}", which is a feature of a ` +
           'custom state machine or of a later version of Cordwood',
       );
-    // Older data is read with today's operations.
+    // Activates all known features, so that older data can be read with the current operations.
     for (const feature of known) if (!isOfEngine(feature)) state.machine.activate?.(feature);
   }
 

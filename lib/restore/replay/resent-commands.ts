@@ -32,11 +32,14 @@ interface Keyed<T> {
 }
 
 /**
- * Recognizes a command that was sent again as the cluster does: by its session and sequence number, or by its idempotency key.
- * Equal content proves nothing, because a second drop may have removed newer data.
+ * Recognizes a resent command in the same way as the cluster: by its session and sequence number, or by its
+ * idempotency key. Equal content proves nothing, because a second drop may have removed newer data.
  */
 export class ResentCommands<T> {
-  /** As of the frames that are being read. If it is too low, a copy may be taken for a second deletion. */
+  /**
+   * The engine level at the frames that are being read. If it is too low, a resent copy may be mistaken for a
+   * second deletion.
+   */
   engineLevel = 1;
   #numbered = new Map<string, T>();
   /** The previous content of `#numbered`. */

@@ -14,7 +14,7 @@ import type { PartRestore } from './part-restore.ts';
 /** What has become of the lost keys of one map. */
 export interface Refilled {
   readonly name: string;
-  /** Keys that have the very value again that was lost. */
+  /** Keys that were restored with exactly the value that was lost. */
   readonly exact: string[];
   /** Keys of discarded pages. Nobody knows whether they had changed since the backup. */
   readonly asInBackup: string[];
@@ -31,9 +31,10 @@ type KeyState = 'discarded' | 'absent' | 'other';
 /**
  * Writes those keys of a map in a backup that the running cluster has lost, and no others.
  *
- * A lost value still has its revision, which tells whether the backup has that very value. The keys of a lost page must be
- * discarded first, and then look like keys that were deleted on purpose. So each gets a *note* before, for the next call.
- * That is a counter, because a map might fall into the lost range. Its value is the entry of the backup's state.
+ * A lost value still has its revision, which shows whether the backup has the same value. The keys of a lost
+ * page must be discarded first, and then look like keys that were deleted on purpose. So this call records a
+ * *note* for each, and the call after the discard restores the noted keys. A note is a counter, because a map
+ * might fall into the lost range. Its value is the log index of the backup's state.
  */
 export async function refillMap({ client, origin, source }: PartRestore, name: string): Promise<Refilled> {
   const result: Refilled = { name, exact: [], asInBackup: [], noted: 0, absent: [], left: [] };
@@ -85,7 +86,8 @@ export async function refillMap({ client, origin, source }: PartRestore, name: s
         `those keys by deleting the counters that begin with ${prefix}`,
     );
   }
-  // The backup's own gaps matter only where the cluster has one, too. The last scan finds that, unless a discard comes first.
+  // A gap in the backup matters only where the cluster has lost the same data. `firstLoss` detects that, but
+  // not after a discard, so the gaps are reported before one.
   for (const what of result.noted > 0 ? gaps : [])
     result.left.push(
       `possibly ${what}, which this backup lacks: try an older backup before the discard (cordwood discard)`,

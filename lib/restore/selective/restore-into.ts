@@ -91,12 +91,13 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
   try {
     return await restorePart(given, kind, named ?? DEFAULT_NAMESPACE, options);
   } catch (error) {
-    // Only the refusal of a login tells the namespace of a token or a certificate.
+    // The namespace of a token or certificate is revealed only by the message that refuses its login.
     const [, own] =
       /refuses the login: .* is confined to the namespace ([\w.-]*\w)/.exec(messageOf(error)) ?? [];
     if (own === undefined || !CordwoodError.is(error) || error.outcome === 'unknown') throw error;
     if (named !== undefined) {
-      // With `--replace`, another namespace would overwrite the data of whoever the token belongs to.
+      // With `--replace`, no other namespace is suggested: that would overwrite the data of the token's
+      // owner.
       const other =
         kind === undefined
           ? `restore into ${own} with --as, if that is the intended namespace`
@@ -188,7 +189,8 @@ async function restorePart(
         for (const text of items.flatMap((item) => item.plan?.cautions ?? [])) toStderr(oneLine(text));
         return plan;
       };
-      // A command that is refused must not take the guards from one that is at work.
+      // Checks before taking the guards, so that a refused command does not stop another restore that is
+      // running.
       const doneBefore = await check();
       if (options.dryRun === true) {
         const shown = await makePlan(doneBefore);
@@ -206,7 +208,8 @@ async function restorePart(
         // A replacement may have freed the space for the guards. Its plan does not depend on what it has deleted.
         await progress.claimGuards(items).catch(failed);
         if (done === null) await progress.begin(options.onlyMissing === true ? items : []).catch(failed);
-        // An undo must still restore what a deletion has taken from a counter that is kept.
+        // Kept counters and stacks get no receipt, because a later undo must still restore what a deletion
+        // took from them.
         const added = items.filter(
           ({ copy, existing }) => copy.accumulates !== undefined && existing !== 'kept',
         );
@@ -222,7 +225,8 @@ async function restorePart(
         await copyAll(source, items, copying, { progress, receipts, done }).catch(failed);
         if ((options.merge ?? options.onlyMissing) === true && to === from)
           await mergeLostValues(part).catch(failed);
-        // Not a failure: if the counter is gone after all, a repeat would add everything again.
+        // Only a warning: the counter may have been deleted after all, and a repeated restore would then add
+        // everything again.
         await progress.forget().catch((error: unknown) => {
           toStderr(
             `${messageOf(error)}. All data was restored, but the restore's progress counter may still ` +
@@ -254,7 +258,10 @@ async function restorePart(
   });
 }
 
-/** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */
+/**
+ * Warns if the next entry begins a deletion in pieces. Clients write between the pieces, so no single state
+ * has all that it removed.
+ */
 async function warnOfPieces({ items, namespace, origin }: PartRestore, undoCommand: string): Promise<void> {
   for await (const { bytes } of origin.logs[0]?.entries(origin.index + 1) ?? [])
     for (const next of (await DestructiveCommands.load()).deletionsAt(bytes, 0))
@@ -344,7 +351,10 @@ async function withContent(
   }
 }
 
-/** A last copy ends with entries that may never have been committed, so `--to` can leave them out. */
+/**
+ * Returns the last entry to replay. A node's last-copy backup ends with entries that may never have been
+ * committed, so `--to` can leave them out.
+ */
 function lastIndexIn({ end, meta }: BackupFile, given: string, options: SourceOptions): number {
   if (end.index === meta.index) refuseContinuousOptions(given, options, ['to']);
   if (options.to === undefined) return end.index;
@@ -356,7 +366,7 @@ function lastIndexIn({ end, meta }: BackupFile, given: string, options: SourceOp
   return index;
 }
 
-/** The copy will end at the same gap. */
+/** Ignores a gap in the backup, because the copy will stop at the same gap and report it. */
 function unlessGap(error: unknown): void {
   if (!(error instanceof UnreadablePage)) throw error;
 }

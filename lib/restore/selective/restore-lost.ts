@@ -51,7 +51,7 @@ export async function restoreLost(part: PartRestore, json: boolean): Promise<num
   return isNoted || isLeft ? ExitCode.negative : ExitCode.ok;
 }
 
-/** After a `--merge`, which has taken keys whose values are lost for keys that exist. */
+/** Restores lost values after a `--merge`, which keeps keys with lost values because they still exist. */
 export async function mergeLostValues(part: PartRestore): Promise<void> {
   for (const item of part.items) {
     if (!isPlainMap(item) || item.kept === 0 || item.as !== item.name) continue;

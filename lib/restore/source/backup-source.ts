@@ -35,7 +35,8 @@ export function isContinuous(given: string): boolean {
     statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
   if (!isFolder(given)) return false;
   if (isFolder(path.join(given, 'histories'))) return true;
-  // A history would pass for a damaged data directory.
+  // Detects a folder within a backup, because a history would otherwise be mistaken for a damaged data
+  // directory.
   const folder = path.resolve(given);
   const histories = isFolder(path.join(folder, 'sources')) ? path.dirname(folder) : folder;
   if (path.basename(histories) !== 'histories') return false;
@@ -98,7 +99,7 @@ export function targetOf({ to, history, acceptGaps: acceptsGaps }: SourceOptions
   if (to === undefined) return { history, acceptsGaps };
   if (/^\d{1,15}$/.test(to) && !EPOCH_MS.test(to)) return { index: Number(to), history, acceptsGaps };
   const wallMs = parseTime(to, '--to', ', or the index of an entry');
-  // With a wrong zone, the mistake that was to be taken back would be restored.
+  // A future time suggests a wrong time zone, and would restore the very mistake that is to be reversed.
   if (wallMs > Date.now() + 60_000)
     throw new UsageError(
       `--to ${to} is in the future: check the time zone, or omit --to to restore the latest state`,

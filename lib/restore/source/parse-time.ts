@@ -9,7 +9,10 @@ const [YEAR, MONTH, DAY] = [
   String.raw`(?<month>\d\d|[a-z]{3})`,
   String.raw`(?<day>\d\d?)`,
 ];
-/** ISO 8601 and its relatives; mail, HTTP and access logs; JavaScript's `Date`; `date`. */
+/**
+ * The accepted forms: ISO 8601 and its relatives; mail, HTTP and access logs; JavaScript's `Date`; the `date`
+ * command.
+ */
 const FORMS = [
   `${YEAR}[-/]${MONTH}[-/]${DAY}[t ]${CLOCK}`,
   `${DAY}[ /](?=[a-z])${MONTH}[ /]${YEAR}[ :]${CLOCK}`,
@@ -18,7 +21,10 @@ const FORMS = [
 ].map((form) => new RegExp(`^(?:(?:mon|tue|wed|thu|fri|sat|sun),? )?${form}$`));
 const OFFSET = /^(?:utc|gmt)?([+-]\d\d):?(\d\d)?(?: [a-z]+| \(.*\))?$/;
 
-/** Milliseconds since 1970, as JSON logs have them. No log has that many entries. */
+/**
+ * Milliseconds since 1970, as in JSON logs. This cannot be a log index, because no cluster has that many
+ * entries.
+ */
 export const EPOCH_MS: RegExp = /^\d{13}$/;
 
 /** Reads a time as people and logs write it. `others` names what else `flag` takes. */

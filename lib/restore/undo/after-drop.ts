@@ -10,7 +10,7 @@ export async function followDrop(
   { items, namespace, source }: Selection,
   onLeft: (what: string) => void,
 ): Promise<void> {
-  // A run comes back whole, or not at all.
+  // Workflow maps are excluded, because a run is restored whole or not at all.
   const maps = new Set(
     items.filter(({ kind, name }) => kind === 'map' && !workflowCopy(kind, name)).map(({ name }) => name),
   );

@@ -25,7 +25,10 @@ export class DeletionReplay implements ReplayWatcher {
   readonly capture: Capture | undefined;
   readonly stash: CopySource;
   isDone = false;
-  /** Of the first piece; null if the cluster did not run that, as with a repeat that it recognised. */
+  /**
+   * The revision of the first piece; null if the cluster did not apply that piece, for example because it was
+   * a duplicate.
+   */
   revision: number | null = null;
   readonly #deletion: LoggedDeletion;
   readonly #deps: ReplayDeps;
@@ -58,7 +61,8 @@ export class DeletionReplay implements ReplayWatcher {
     const { namespace, conditions, changes } = commandOf(body);
     if (namespace !== deletion.namespace) return;
     const { later } = this.capture!;
-    // The deletion of a key that the mistake had taken finds nothing, but it says what the app wants.
+    // A later deletion of a key that the mistake had removed finds nothing, but still shows that the app
+    // wants the key deleted.
     const counts = ({ status }: Answer): boolean =>
       status === Status.ok || (status === Status.notFound && conditions === null);
     for (const change of changes) {

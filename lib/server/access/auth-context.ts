@@ -17,7 +17,8 @@ import { type Identities, isToken } from './identities.ts';
 export const LAST_ANSWERS_MS = 4_000;
 
 /**
- * Keeps the one listener of a signal between requests, because adding it for each request costs several microseconds.
+ * A dummy listener that keeps the signal's shared event listener registered between requests, because adding
+ * it for each request costs several microseconds.
  */
 const BETWEEN_REQUESTS = { onAbort: () => undefined };
 
@@ -52,7 +53,7 @@ interface Proof {
   readonly caller: Caller;
 }
 
-/** Takes the same time for every token of a length: a proxy may send requests of several clients on one connection. */
+/** Compares in constant time, because a proxy may send the requests of several clients on one connection. */
 function isSame(known: Buffer, given: Buffer): boolean {
   return known.length === given.length && timingSafeEqual(known, given);
 }
@@ -142,7 +143,10 @@ export class AuthContext {
     return mayDo(this.#caller, right);
   }
 
-  /** Whether the caller has logged in, and is not what has used up the node's connections. */
+  /**
+   * Whether the caller has logged in, and has too few connections to be the one that has used up the node's
+   * limit.
+   */
   get hasFewConnections(): boolean {
     return this.#caller.via !== 'none' && this.#access.connectionsOf(this.#caller) <= FEW_CONNECTIONS;
   }
@@ -297,7 +301,8 @@ export class AuthContext {
     }
     // If that name already has its maximum number of connections, this one remains anonymous: it may still log in.
     else if (caller !== null && this.#countAs(caller)) this.#caller = caller;
-    // But its requests must not end up in the data of others.
+    // A confined user at its connection limit is locked out instead, because as `anonymous` its requests
+    // would reach the data of others.
     else if (caller?.namespace !== undefined) {
       this.#caller = { ...this.#caller, rights: 0 };
       this.#isLockedOut = true;

@@ -63,7 +63,8 @@ export class RateLimits {
     if (this.#buckets.size >= this.#forgetAt) this.#forgetFull();
     bucket = new RateBucket(rateNow);
     this.#buckets.set(key, bucket);
-    // A counter that first appears with the value 1 has no rate.
+    // Starts the metric at 0, because monitoring cannot compute a rate for a counter that first appears with
+    // the value 1.
     if (!this.limited.has(name)) this.limited.set(name, 0);
     return bucket;
   }

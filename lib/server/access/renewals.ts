@@ -13,7 +13,7 @@ export class Renewals {
     this.#beginnings = types.flatMap(({ renewal }) => (renewal === undefined ? [] : [renewal]));
   }
 
-  /** Whether the frame that begins at `start` is one. It need not have arrived completely. */
+  /** Whether the frame that begins at `start` is a renewal. It need not have arrived completely. */
   has(bytes: Uint8Array, start: number, end: number): boolean {
     const kind = frameKind(bytes, start);
     if (kind === Kind.keepAlive || kind === Kind.closeSession) return true;

@@ -17,7 +17,7 @@ import { everybody, type Identities, isConfinedInVain } from './identities.ts';
 import { nestedIn } from '../../machine/nested.ts';
 import { sizeOf } from '../../machine/faults/callback-faults.ts';
 
-/** Callers who may choose can name any number of namespaces. */
+/** Bounds the cache of scopes, because unconfined callers can name any number of namespaces. */
 const MAX_KEPT = 4096;
 /** A template can make the same mistake for thousands of users. */
 const MAX_FAULTS = 20;
@@ -45,7 +45,7 @@ export class Scopes {
   }
 
   /**
-   * Returns the scope of a caller who has asked for the namespace `chosen`; null if nothing holds it back.
+   * Returns the scope of a caller who has asked for the namespace `chosen`; null if no restriction applies.
    *
    * @throws CordwoodError `MALFORMED`; `UNAUTHORIZED` if the caller is confined to another one
    */
@@ -69,7 +69,10 @@ export class Scopes {
     });
   }
 
-  /** Returns the scope in which the server returns what it has taken for a caller who has left. Nothing may refuse that. */
+  /**
+   * Returns the scope in which the server gives back what it has taken for a disconnected caller. It has no
+   * quota or permissions, because nothing may refuse that.
+   */
   ofServer({ namespace }: Scope): Scope {
     return this.#kept(`:${namespace}`, () => new Scope({ namespace, keepsKeys: true }));
   }
@@ -84,7 +87,7 @@ export class Scopes {
     bytes.set(DEFAULT_NAMESPACE, (machine && sizeOf(machine, 'storedBytes')) ?? 0);
     const faults = [
       ...(this.#faults ??= this.#findFaults(nested !== undefined)),
-      // Clients that are not confined may choose it.
+      // A namespace with data is not reported, because unconfined clients may use it.
       ...unclaimed
         .filter((name) => !bytes.has(name))
         .map(
@@ -109,7 +112,8 @@ export class Scopes {
 
   #findFaults(hasNamespaces: boolean): string[] {
     const identities = this.#identities;
-    // A file has thousands of users, but few kinds of them. Permissions for each would stall the node for seconds.
+    // A file has thousands of users, but few distinct forms of grants. Building `Permissions` for each user
+    // would stall the node for seconds.
     const byForm = new Map<string, Permissions>();
     const permissionsLike = (caller: Caller): Permissions => {
       const form = formOf(caller.only!);

@@ -24,7 +24,8 @@ export function recordRequest(names: CommandNames, auth: Requester | null): Requ
   if (audit === null) return null;
   const { actor, caller } = auth!;
   const isConfined = caller.namespace !== undefined;
-  // Whether a command is allowed shows only in its answer, and a refused one is the last of its request.
+  // The previous command is recorded only when the next one begins or the request ends: only its answer shows
+  // whether it was allowed, and a refused command ends its request.
   let last: NamedCommand | null = null;
   let drop: NamedCommand | null = null;
   const end = (error?: unknown): void => {

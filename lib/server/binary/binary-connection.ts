@@ -27,7 +27,7 @@ import { LargeAnswers } from './large-answers.ts';
 import { Connection, FIRST_OUT_BYTES } from '../connections/connection.ts';
 import { Hold } from '../connections/flow.ts';
 
-/** Questions about the node and the cluster, and the requests of subscribers. No rate limits them. */
+/** Queries about the node and the cluster, and the requests of subscribers. No rate limits them. */
 const FREE_KINDS: ReadonlySet<number> = new Set([
   Kind.ping,
   Kind.status,
@@ -38,9 +38,12 @@ const FREE_KINDS: ReadonlySet<number> = new Set([
   Kind.receive,
 ]);
 
-/** The node does not set more queries aside for a connection only because its memory is short. */
+/**
+ * From this many unanswered requests on, a memory shortage alone no longer makes the node defer a
+ * connection's queries.
+ */
 const MAX_WAITING_REQUESTS = 1024;
-/** A busy connection is told its position once in so much of the cluster's time. */
+/** A busy connection gets a `position` frame at most once in this interval of cluster time. */
 const POSITION_MS = 10;
 
 /** A client of the binary protocol: preamble, welcome, then frames in both directions, which need no translation. */
@@ -138,14 +141,16 @@ export class BinaryConnection extends Connection {
 
   override end(reason?: ErrorBody): void {
     super.end(reason);
-    // A query may keep the connection open for seconds, and the client could log in with its new token meanwhile.
+    // Sends a notice now, because a pending query may keep the connection open for seconds, during which the
+    // client could log in with its new token.
     if (reason === REVOKED && this.isBusy) this.#notify({ revoked: true });
   }
 
   protected sendAnswers(frames: ByteWriter): void {
     const { flow, intake } = this;
     if (flow.unsent.holdsOnlyCopies && this.socket.writableLength === 0) flow.unsent.holdsOnlyCopies = false;
-    // Any other large answer may be a popped value. Reservations do not tell, because one can precede its answer.
+    // A large answer that is not a query's may be a popped value, of which this is the only copy.
+    // Reservations cannot identify those, because a reservation can precede its answer.
     const reserved = this.takes.addAnswered(frames, this.#large?.take());
     if (frames.position > FREE_BYTES && intake.hasWritten && countLarge(frames) > this.#largeReads) {
       flow.unsent.holdsOnlyCopies = true;

@@ -43,7 +43,9 @@ export class ClientSockets {
     return this.#open.size;
   }
 
-  /** With so many open connections, a further client gets only answers about the node and the cluster. */
+  /**
+   * From this many open connections on, a further client gets only answers about the node and the cluster.
+   */
   get limit(): number {
     return this.#maxClients - this.#placesForAdmins;
   }

@@ -134,7 +134,10 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     this.flow.start(head);
   }
 
-  /** A request that large cannot be a login, so it would be refused once it was complete. */
+  /**
+   * Ends a connection that holds a large incomplete request before its required login. The request cannot be
+   * a login, so it would be refused once it was complete.
+   */
   onInputHeld(): void {
     if (!this.#beganWithoutRights || this.pendingBytes <= MAX_BYTES_BEFORE_LOGIN) return;
     const { needsLogin, caller } = this.auth!;

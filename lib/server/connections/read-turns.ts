@@ -8,7 +8,10 @@ import { RoundSize } from '../rounds.ts';
  * than the node's own limit allows, see `NodeOptions.maxUncommittedBytes`.
  */
 const FREE_BYTES = 4 << 10;
-/** Estimated number of requests in such a piece, if it has yet to be read from the socket. */
+/**
+ * The estimated number of requests that a connection sends in one turn, used while its input is still in the
+ * socket.
+ */
 const CALLS_EACH = 1_024;
 
 /** Lets the connection continue to read. */
@@ -90,8 +93,9 @@ export class ReadTurns {
   }
 
   /**
-   * Requests that wait for such an event are no work, and may stay for hours. If they counted, the idle consumers and
-   * watches of one app could keep the node from reading anybody's larger requests. They have a limit of the same size.
+   * Parked requests are no work, and may stay for hours. If they counted, the idle consumers and watches of
+   * one app could keep the node from reading anybody's larger requests. They have a separate limit of the
+   * same size.
    */
   #room(): number {
     return this.#maxUnanswered - this.#unanswered + Math.min(this.#parked, this.#maxUnanswered);

@@ -22,7 +22,7 @@ const IDLE_MS = 10_000;
 const THREAD_BYTES = 32 << 20;
 /** An allowance for the holes that the buffers of a burst leave in the allocator's memory. Occasional values must not cost the cache that much. */
 const HOLE_BYTES = 32 << 20;
-/** A burst is so much input within this time. */
+/** More than this much input within this time counts as a burst. */
 const [BURST_BYTES, BURST_MS] = [8 << 20, 1000];
 
 type Conversions = typeof conversions;
@@ -175,7 +175,10 @@ class JsonThread {
   }
 }
 
-/** An error that the thread had posted itself would fail `instanceof` in a sandbox, such as that of Jest. */
+/**
+ * Recreates the error in this realm, because an error posted by the thread would fail `instanceof` in a
+ * sandbox, such as that of Jest.
+ */
 function errorOf({ name, message }: { name: string; message: string }): Error {
   if (name === 'SyntaxError') return new SyntaxError(message);
   if (name === 'RangeError') return new RangeError(message);

@@ -198,7 +198,8 @@ export function backupRoute(node: Requests): Route {
       incoming.socket.once('close', leave);
       try {
         const backup = await node.backup({ timeoutMs: call.timeoutMs, signal: gone.signal, namespace });
-        // The name outlasts the headers, and a part must not be taken for the whole.
+        // The file name shows the namespace, because the headers are not saved, and a partial backup must not
+        // be mistaken for a full one.
         const part = namespace === undefined ? '' : `-only-${namespace}`;
         const name = `cordwood-${backup.origin.clusterId.slice(0, 8)}-${backup.index}${part}.backup`;
         const headers = {
@@ -222,7 +223,7 @@ export function backupRoute(node: Requests): Route {
 /** Clients accept 16 KiB of trailers. The node's log has the whole list. */
 const MAX_LOST_CHARACTERS = 8000;
 
-/** Only the end of a backup knows what it lacks. */
+/** Returns the trailers that list lost data, which is known only at the end of a backup. */
 function trailersOf({ lost = [] }: { readonly lost?: readonly string[] }): Record<string, string> {
   if (lost.length === 0) return {};
   let characters = 0;

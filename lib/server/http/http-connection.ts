@@ -30,8 +30,8 @@ export function connectionOf(socket: Duplex): HttpConnection {
 }
 
 /**
- * An HTTP connection: its client, and its unanswered requests. They are carried out one at a time: otherwise all their
- * replies would pile up in memory if a client reads none.
+ * An HTTP connection: its client, and its unanswered requests. They are executed one at a time: otherwise all
+ * their replies would pile up in memory if a client reads none.
  *
  * Node parses everything it has read, and one read of 64 KiB holds over two thousand requests. So the connection is
  * paused while many are waiting: those from the last read wait here, the rest at the client.
@@ -52,7 +52,7 @@ export class HttpConnection implements ListedConnection {
   /** The address of the client or, behind HTTP proxies, of the last proxy. */
   readonly #peer: string;
   readonly #answer: (exchange: Exchange) => void;
-  /** Requests without an answer. The first one is being carried out. */
+  /** Requests without an answer. The first one is being executed. */
   readonly #unanswered: Exchange[] = [];
   #waiting = 0;
   #held = false;
@@ -154,16 +154,16 @@ export class HttpConnection implements ListedConnection {
   }
 
   /**
-   * Called when no further request can come. Sends the reason after the answers that are due, then closes. If the
-   * reason were sent at once, the client would take it for the answer to a request in progress: "not_applied" for a
-   * push that is being carried out.
+   * Called when no further request can come. Sends the reason after the answers that are due, then closes. If
+   * the reason were sent at once, the client would take it for the answer to a request in progress:
+   * "not_applied" for a push that is being executed.
    */
   fail(finalReply: Reply): void {
     if (this.#finalReply !== null) return;
     this.#finalReply = rawReply(finalReply);
     if (this.#latest?.complete === false) {
-      // The latest request cannot arrive completely. If it is still waiting for its turn or its body, it is not carried
-      // out; if it did not need its body, it has already been answered.
+      // The latest request cannot arrive completely. If it is still waiting for its turn or its body, it is
+      // not executed; if it did not need its body, it has already been answered.
       const last = this.#unanswered.at(-1);
       if (last?.incoming === this.#latest && !last.outgoing.headersSent) this.#unanswered.pop();
       else this.#finalReply = '';

@@ -29,7 +29,7 @@ export async function loadRest(pause?: () => Promise<void>): Promise<void> {
 
 /** HTTP on the client port. A request goes from Node's server to its `HttpConnection`, and from there to `RequestAnswerer`. */
 export class HttpGateway {
-  /** They carry out the requests for data; the server closes them. */
+  /** The clients that execute the requests for data. The server closes them. */
   readonly clients: SharedClients;
   readonly #server: ServerState;
   readonly #answerer: RequestAnswerer;

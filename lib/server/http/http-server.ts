@@ -17,7 +17,8 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number): Se
     requestTimeout: limits.requestTimeoutMs,
     keepAliveTimeout: limits.keepAliveTimeoutMs,
     connectionsCheckingInterval: Math.max(50, Math.min(1_000, limits.headersTimeoutMs / 4)),
-    // Replies that Node sends by itself would not wait for their turn, so the gateway sends this one.
+    // Node's own reply to a missing Host header would overtake earlier replies, so the gateway sends that
+    // reply instead.
     requireHostHeader: false,
     IncomingMessage: ClientRequest,
   });

@@ -165,8 +165,8 @@ export const loadPrometheus: () => Promise<typeof import('../metrics/prometheus-
 );
 
 /**
- * `prom-client` has fifty files, which are loaded in one step. The half of them that is a separate package can be
- * loaded before.
+ * Loads the `@opentelemetry/api` dependency of `prom-client` first, which halves the fifty files that would
+ * otherwise be loaded in one blocking step.
  */
 function loadHalfOfPromClient(): void {
   try {

@@ -1,8 +1,11 @@
 import { FairShares } from '../../util/fair-shares.ts';
 
-/** Maximum number of watchers at a time. Beyond it, only apps that have fewer than the second number get further ones. */
+/** Beyond `MAX_WATCHERS` watchers in total, only apps with fewer than `FEW_WATCHERS` get further places. */
 const [MAX_WATCHERS, FEW_WATCHERS] = [256, 32];
-/** Eight more greedy apps use up that reserve. Each app still gets this many, up to a total that has room for all namespaces. */
+/**
+ * Eight more greedy apps would use up that reserve. So each app always gets `LEAST_WATCHERS`, up to a total
+ * that has room for all namespaces.
+ */
 const [LEAST_WATCHERS, MAX_WITH_LEAST] = [2, 1280];
 /** Places that only the dashboards of admins get. */
 const FOR_ADMINS = 32;

@@ -56,7 +56,8 @@ export class Budget<Kind extends Share = Share> {
   #relieve(): void {
     // Much may have been sent since the connections were last weighed.
     for (const share of this.shares) share.weigh();
-    // Bytes that cannot be taken back are no reason to close the connections that hold few, or none.
+    // Popped values cannot be dropped, so they are left out of the total: they must not cause other
+    // connections to be closed.
     let sparedBytes = 0;
     for (const share of this.shares) if (share.holdsOnlyCopies) sparedBytes += share.bytes;
     if (this.hasCapacityFor(-sparedBytes)) return;

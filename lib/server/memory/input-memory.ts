@@ -12,9 +12,9 @@ const MIN_BYTES_PER_MS = 1;
 /**
  * The memory for large requests, from their first bytes until their reply.
  *
- * Half of it is taken as the bytes arrive, so a client that only announces a request takes none from others. That half grows
- * while the node has memory to spare. Uploads that each have a part of it could all wait forever for the rest. So an upload
- * that finds it full waits for its whole size in the other half.
+ * Half of it is charged as the bytes arrive, so a client that only announces a request takes no memory from
+ * others. That half grows while the node has memory to spare. Uploads that each hold a part of it could
+ * deadlock waiting for the rest, so an upload that finds it full waits for its whole size in the other half.
  */
 export class InputMemory {
   readonly wholes: MemoryPool;

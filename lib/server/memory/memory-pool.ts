@@ -71,8 +71,9 @@ export class MemoryPool {
   }
 
   /**
-   * Lets a reservation stop waiting for clients to read their replies. It still waits for the work of others, which ends without
-   * any client. If that wait ended too, a crowd would start at once, and its last pops would time out and lose their values.
+   * Exempts a reservation from waiting for clients to read their replies. It still waits for the work of
+   * other reservations, which ends without any client. Without that wait, many requests would start at once,
+   * and the last pops would time out and lose their values.
    */
   hurry(reservation: Reservation): void {
     if (!this.#waiting.has(reservation)) return;
@@ -81,8 +82,9 @@ export class MemoryPool {
   }
 
   /**
-   * Hurries a reservation, and ends its wait as soon as those that have skipped the line work with less than half of the
-   * limit. If a whole crowd could skip, its results would delay the conversions of all others until their waits had ended.
+   * Hurries a reservation, and grants it as soon as the reservations that have skipped the line use less than
+   * half of the limit. If any number could skip, their results would delay the conversions of all other
+   * requests until those had timed out.
    */
   skipLine(reservation: Reservation): void {
     if (!this.#waiting.has(reservation)) return;

@@ -11,11 +11,11 @@ import { setNewest } from '../../util/recently-used.ts';
 import { FREE_BYTES } from './input-memory.ts';
 import { KeptMemory, MemoryPool, type Reservation } from './memory-pool.ts';
 
-/** So many writes are examined at the start of a connection, and after each large take. */
+/** The number of writes that are examined at the start of a connection, and after each large take. */
 const EXAMINED_WRITES = 256;
 /** No pop or move is longer: it has at most two names of 1 KiB. */
 const MAX_TAKE_BYTES = 2200;
-/** A refused client tries again sooner, unless it has given up. */
+/** A refused client retries within this time, unless it has given up. */
 const RETRY_MS = 3000;
 const MAX_REFUSED_CLIENTS = 1024;
 
@@ -27,7 +27,10 @@ const MAX_REFUSED_CLIENTS = 1024;
  * because the deletions and renewals of its client would wait behind it.
  */
 export class TakeMemory {
-  /** A connection that has no other large take gets memory for longer, so slow workers cannot use it all up. */
+  /**
+   * The pool for a connection's only large take. Its limit is higher than that of `#further`, so slow workers
+   * cannot use up all the memory.
+   */
   readonly #first: MemoryPool;
   readonly #further: MemoryPool;
   /** The connections whose latest large take was refused. */
@@ -75,8 +78,8 @@ export class TakeMemory {
 export interface RefusedTake {
   readonly at: number;
   /**
-   * A client repeats a command that got `busy`, ahead of its later writes. `refused` ends the call at once, so a worker's deletions
-   * go on, and the worker takes again after a pause.
+   * A client repeats a command that got `busy`, ahead of its later writes. `refused` ends the call at once,
+   * so a worker's deletions continue, and the worker takes again after a pause.
    */
   readonly status: typeof Status.busy | typeof Status.refused;
 }
@@ -150,7 +153,7 @@ export class ConnectionTakes {
       scoped === null
         ? state.largeTake(bytes, start, end, FREE_BYTES)
         : state.largeTake(scoped, 0, scoped.length, FREE_BYTES);
-    // The answer to the repeat of a pop has the only copy of its value.
+    // A resent pop is never refused, because its answer has the only copy of its value.
     return take === null || state.isRepeat(bytes, at) ? null : take;
   }
 

@@ -4,7 +4,7 @@ import type { AbsentValue, Labels, MetricSink } from '../../operations/metric-si
 
 /** Programs that make a queue for each customer must not overwhelm the monitoring system. */
 const MAX_PER_NAMESPACE = 200;
-/** If many namespaces have more than the first number of queues, or of schedules, they share the second. */
+/** Namespaces with more than `MIN_PER_NAMESPACE` queues, or schedules, share a total of `MAX_OF_ALL`. */
 const [MIN_PER_NAMESPACE, MAX_OF_ALL] = [20, 5000];
 
 const OLDEST_WAITING = 'cordwood_queue_oldest_waiting_seconds';
@@ -12,9 +12,10 @@ const OLDEST_WAITING = 'cordwood_queue_oldest_waiting_seconds';
 type Series = readonly [Labels, number][];
 
 /**
- * Describes each queue and schedule. If a namespace has too many, those in trouble and those in use come first.
- * Of its other queues, a backlog is still described, because an autoscaler reads a missing series as zero.
- * So is a total of failed jobs: the alert would miss a new failure, and take old ones for new when the series returns.
+ * Describes each queue and schedule. If a namespace has too many, those in trouble and those in use come
+ * first. Its other queues still report a backlog, because an autoscaler reads a missing series as zero. They
+ * also report their failed jobs: otherwise an alert would miss a new failure, and mistake old failures for
+ * new ones when the series returns.
  */
 export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): void {
   const { queues = [], partial = false, omitted = [] } = survey ?? {};

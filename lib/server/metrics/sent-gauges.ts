@@ -1,8 +1,11 @@
 import type { AbsentValue, GaugeMemory, Labels } from '../../operations/metric-sink.ts';
 
-/** Each report looks up so many absent series at most. Those that have been absent longest are forgotten. */
+/** The most absent series that each report looks up. Those that have been absent longest are forgotten. */
 const MAX_ABSENT = 10_000;
-/** A datagram can be lost, and nothing would correct the last value of a series. */
+/**
+ * Each correction is sent this many times, because a datagram can be lost and the daemon would then keep a
+ * wrong value.
+ */
 const SENDS_PER_CHANGE = 3;
 
 interface Series {

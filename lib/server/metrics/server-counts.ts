@@ -87,7 +87,7 @@ export class HttpTotals {
 
 /** Statuses from this one on mean that a request was not executed, or that its outcome is unknown. */
 const FIRST_REFUSAL = 64;
-/** Questions about the node are always answered at once, so they are not counted as answered requests. */
+/** Queries about the node are always answered at once, so they are not counted as answered requests. */
 const ABOUT_THE_NODE = [Kind.ping, Kind.status, Kind.admin, Kind.login];
 
 /** @internal Lets the node record the answers to its clients, and report when their certificate expires. */
@@ -103,7 +103,7 @@ function servedClients({ connections, httpTotals, totals }: ServerCounts): Serve
   let refused = httpTotals.refused;
   for (const [status, count] of totals.statuses.entries())
     if (status < FIRST_REFUSAL) answered += count;
-    // One refusal can make thousands of later commands wait for their turn.
+    // `notYet` is not counted, because one refusal can cause it for thousands of later commands.
     else if (status !== Status.notYet) refused += count;
   for (const kind of ABOUT_THE_NODE) answered -= totals.kinds[kind]!;
   return { answered, refused, connections: connections.total };

@@ -64,7 +64,7 @@ export class StatsdLines implements MetricSink {
     for (const [labels, each] of valuesOf(value)) {
       const key = `${name} ${Object.values(labels).join(' ')}`;
       const grown = growth(each, this.#totals.counters.get(key));
-      // Queues come and go. The key that was used longest ago is the first.
+      // Keeps the map in least-recently-used order, so that the counters of deleted queues are evicted.
       const { counters } = this.#totals;
       counters.delete(key);
       counters.set(key, each);

@@ -47,10 +47,10 @@ const MAX_GONE = 10_000;
 const WATCHED_MS = 10_000;
 
 /**
- * The clients of a server, with the number of their requests since the last call of `look`. If nobody looks at the
- * overview, the table only records who is connected. There may be tens of thousands of connections, so each connection
- * refers to its client, and `look` compares no names. Grouping them anew at each look is shorter, but takes ten times
- * as long, every second, on the thread that serves them.
+ * The clients of a server, with the number of their requests since the last call of `look`. If nobody looks
+ * at the overview, the table only records who is connected. There may be tens of thousands of connections, so
+ * each connection refers to its client, and `look` compares no names. Regrouping them at each call would need
+ * less code, but takes ten times as long, every second, on the thread that serves them.
  */
 export class ClientTable {
   readonly #now: () => number;

@@ -36,7 +36,10 @@ export class OverviewFeed {
   readonly #findings = new OverviewFindings();
   readonly #watchers = new Set<(message: Buffer) => void>();
   #made: Made | null = null;
-  /** A second caller waits, too: its overview would lack the other nodes, and the first caller would get the same. */
+  /**
+   * Resolves when the warm-up has ended. Later callers wait for it too: otherwise they would cache an
+   * overview without the other nodes, which the first caller would then get.
+   */
   #warm = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
   #stopNews: (() => void) | null = null;

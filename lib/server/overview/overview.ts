@@ -50,7 +50,7 @@ export interface OverviewHealth {
   readonly level: OverviewLevel;
   /** One sentence for people. */
   readonly sentence: string;
-  /** Whether the cluster carries out writes, as far as the node that answers knows. */
+  /** Whether the cluster accepts writes, as far as the node that answers knows. */
   readonly canWrite: boolean;
   /** Whether it answers reads that include all acknowledged writes. */
   readonly canRead: boolean;
@@ -118,7 +118,7 @@ export interface OverviewNode {
   readonly quarantine: string | null;
 }
 
-/** Data that every node can change by itself, even without a leader. */
+/** Data that every node can change locally, even without a leader. */
 export interface OverviewMerged {
   /** Number of counters, sets and maps. */
   readonly names: number;
@@ -185,7 +185,7 @@ export interface OverviewClient {
 
 /** The figures of one second. Null if the node was not running, or if there was nothing to measure. */
 export interface OverviewFigures {
-  /** Commands that the whole cluster carried out, as this node saw it. */
+  /** Commands that the whole cluster applied, as this node saw it. */
   readonly writes: number | null;
   /** Requests of its own clients that this node answered, reads and writes. */
   readonly answered: number | null;

@@ -1,8 +1,9 @@
 import type { RateBucket } from '../access/rate-limits.ts';
 
 /**
- * Holds the commands of one RESP connection to its caller's rate. Other connections are simply read more slowly. This one
- * must be read on, because the renewal of a lease may be behind the commands that wait.
+ * Limits the commands of one RESP connection to its caller's rate. Other connections are simply read more
+ * slowly, but a RESP connection must still be read, because the renewal of a lease may be behind the commands
+ * that wait.
  */
 export class CommandPace {
   readonly #onWait: () => void;

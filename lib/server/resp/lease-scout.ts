@@ -18,7 +18,7 @@ export class LeaseScout {
   /** The connection's own parser, which is behind. */
   readonly #served: RespParser;
   readonly #ahead: LookAhead;
-  /** The number of the latest such command. */
+  /** The number of the latest command found that renews or ends a lease. */
   #latest = 0;
 
   constructor(commands: DataCommands, served: RespParser) {

@@ -31,7 +31,7 @@ export interface Started extends Due {
   readonly record: ReturnType<typeof recordRequest>;
   /** Ends its wait. */
   readonly ending: AbortSignal | undefined;
-  /** The connection's count when it started. */
+  /** The value of the connection's `#shrinkings` when the command started. */
   readonly shrinkings: number;
   readonly call: CommandCall;
   /** A read is `postponed` until it is the oldest command, and `dropped` if a postponed one has taken its place. */

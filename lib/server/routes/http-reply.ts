@@ -18,7 +18,7 @@ export interface Reply {
 }
 
 export interface ReplyStream extends AsyncIterable<Uint8Array> {
-  /** Set if the stream does not end by itself: it is closed when the client disconnects or the server closes. */
+  /** Set if the stream never ends: it is closed when the client disconnects or the server closes. */
   readonly endless?: boolean;
   /** Called after the last piece. */
   trailers?(): Record<string, string>;

@@ -19,7 +19,7 @@ const NO_QUERY = new URLSearchParams();
 /** An HTTP request in the form that routes get. The gateway sets the mutable fields before it calls a route. */
 export class Request {
   readonly incoming: IncomingMessage;
-  /** Carries out what the request asks of the data, within the caller's scope. */
+  /** Executes the request's commands and queries, within the caller's scope. */
   client!: Client;
   /** Null if the caller is not confined. */
   scope: Scope | null = null;
@@ -27,15 +27,15 @@ export class Request {
   memory!: RequestMemory;
   /** Closes when the reply has been sent, or never will be. */
   outgoing!: ServerResponse;
-  /** The node that serves it, without the limits of the caller's scope. */
+  /** The node that serves the request, without the limits of the caller's scope. */
   node!: Requests;
   /** See `Waiter.ownClient`. */
   ownClient: (() => Client) | undefined;
   /** The namespace that the request names. */
   readonly namespace: string | undefined;
   /**
-   * Complete, within its limits, and without compression. For a request under `/v1/admin/`, its parameters are added
-   * before it is carried out and recorded.
+   * Complete, within its limits, and without compression. For a request under `/v1/admin/`, its parameters
+   * are added before it is executed and recorded.
    */
   body: Uint8Array = NO_BODY;
   readonly query: URLSearchParams;

@@ -14,8 +14,9 @@ export interface Route {
    */
   readonly lasts?: boolean;
   /**
-   * What it reaches, if confined users may ask for it: `data`, only through `Request.client`, or the `members` of the
-   * cluster, which users without `only` may see. They are refused all other routes that need a permission.
+   * What the route reaches, if confined users may ask for it: `data`, only through `Request.client`, or the
+   * `members` of the cluster, which users without `only` may see. They are refused all other routes that need
+   * a permission.
    */
   readonly reaches?: 'data' | 'members';
   /** Whether a request for this address renews a lease. Its caller's rate does not apply then. */

@@ -35,14 +35,14 @@ export interface Refinement {
   readonly after?: (request: Request, result: Result, reply: Reply) => Reply;
 }
 
-/** One of the `http` of an operation. */
+/** One entry of an operation's `http`. */
 export interface HttpAddress {
   readonly method: Route['method'];
   /** In Hono's notation. */
   readonly path: string;
   /** The fields in the path, with the number of their segment, and whether they take all further ones. */
   readonly parts: readonly { readonly name: string; readonly at: number; readonly isRest: boolean }[];
-  /** What tells it from others with the same method and path. */
+  /** Distinguishes this address from others with the same method and path. */
   readonly parameter: string | undefined;
   readonly segment: { readonly at: number; readonly text: string } | undefined;
 }
@@ -165,7 +165,7 @@ export function decoded(segment: string): string {
   }
 }
 
-/** A request whose result is due. */
+/** The state of a request that is being answered. */
 interface Answering extends Claim {
   readonly request: Request;
   readonly asked: OperationRequest;
@@ -173,7 +173,7 @@ interface Answering extends Claim {
   readonly after: Refinement['after'];
   /** See `sourceOf`. */
   readonly source: string | undefined;
-  /** The latest turn of a pop. */
+  /** The latest reservation of a pop: see `nextTurn`. */
   turn: Reservation | null;
 }
 
@@ -284,7 +284,10 @@ function completed({ request, after }: Answering, result: Result, reply: Reply):
   return after?.(request, result, reply) ?? reply;
 }
 
-/** A client that has hung up takes nothing. */
+/**
+ * Runs a blocking operation. It ends when the client disconnects, so that no value is removed for a client
+ * that has left.
+ */
 async function waitFor(answering: Answering): Promise<Result | null> {
   const { request, asked, source } = answering;
   const waitMs = Math.min(asked.fields['waitMs'] as number, request.maxWaitMs);

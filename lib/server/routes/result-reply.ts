@@ -30,7 +30,7 @@ import { writeJson } from '../conversions/json-thread.ts';
 
 /* Converts the result of an operation into an HTTP reply. */
 
-/** Only for small results, so it stays small. */
+/** Used only for small results, so it stays small. */
 const scratch = new ByteWriter();
 
 /** Returns the size of a result as `Conversions` counts it; 0 if its reply is only a small copy. */

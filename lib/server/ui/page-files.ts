@@ -101,7 +101,7 @@ async function findRoot(): Promise<string | null> {
   if (here?.startsWith('file:') !== true) return null;
   for (let at = path.dirname(fileURLToPath(here)); ; at = path.dirname(at)) {
     const found: string[] = await readdir(path.join(at, FOLDER)).catch((error: unknown) => {
-      // Null is remembered, so a fault that passes would cost the dashboard for good.
+      // Throw on a transient error: null is cached, so the dashboard would stay unavailable until a restart.
       if (PASSING.includes((error as NodeJS.ErrnoException).code)) throw error;
       return [];
     });

@@ -66,7 +66,7 @@ export class NodeWatch {
     if (core.installing) this.#lastApplied = 0;
     this.#checkCommit();
     const { state } = core;
-    // The model does not include decisions of the core that the driver has not carried out yet.
+    // The model does not include decisions of the core that the driver has not executed yet.
     if (state.unwrittenFirst !== 0 || state.resetTo !== null || state.created.length > 0) return;
     if (core.role === 'leader') this.#checker.leads(node, core.term);
     this.#countChanges();

@@ -86,7 +86,7 @@ export class SimLog extends DirectLogStore {
     super.compact(through);
   }
 
-  /** An ack that the log sends by itself shows that the write is durable before the node learns of it. */
+  /** An ack that the log sends directly shows that the write is durable before the node learns of it. */
   #watched({ ticket, ack = null }: LogWrite): DurableAck | null {
     if (ack === null || ack.channel === null) return ack;
     const { channel } = ack;

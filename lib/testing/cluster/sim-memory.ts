@@ -13,7 +13,9 @@ export class SimMemory implements ProcessMemory {
   #limitBytes: number = 2 ** 32;
   #stateOf: (() => ReplicatedState | undefined) | null = null;
 
-  /** @internal From the next start on, it also fills up by itself: the process holds what its state says it does. */
+  /**
+   * @internal From the next start on, the memory also fills up automatically: the process holds what its state says it does.
+   */
   limit(bytes: number, stateOf: () => ReplicatedState | undefined): void {
     this.#limitBytes = bytes;
     this.#stateOf = stateOf;

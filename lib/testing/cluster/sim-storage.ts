@@ -36,8 +36,8 @@ export class SimStorage {
   /** Number of data directories so far: each `wipe` begins another one. */
   generation = 0;
   /**
-   * An error was injected since the last start, so the node may stop by itself and report it. Also set for as long as
-   * the disk is full.
+   * An error was injected since the last start, so the node may stop itself and report it. Also set for as
+   * long as the disk is full.
    */
   faulty = false;
   /** Bytes at rest were changed since all data was last found undamaged, or the directory was wiped. */

@@ -9,7 +9,7 @@ const REBUILT_LOAD = 0.6;
 /** Shards grow in these steps, so that a steady load reuses their memory. */
 const MIN_SLOTS = 8;
 const STEPS_PER_DOUBLING = 8;
-/** So many slots take a few milliseconds. */
+/** The number of slots that one shrinking step visits, which takes a few milliseconds. */
 const SHRUNK_AT_ONCE = 200_000;
 
 const NO_SLOTS: DataView = new DataView(new ArrayBuffer(0));

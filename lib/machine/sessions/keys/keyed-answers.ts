@@ -51,7 +51,10 @@ export class KeyedAnswers {
   };
   readonly #index = new KeyIndex<KeyGroup>();
   readonly #hash = new NameHash(Limits.maxIdempotencyKeyBytes);
-  /** By owner, and as a list. None is empty between two calls. Their order differs between replicas, and must not decide. */
+  /**
+   * The logs by owner, and as a list. No log is empty between two calls. Their order differs between
+   * replicas, so no result may depend on it.
+   */
   readonly #byOwner = new Map<number, KeyLog>();
   #logs: KeyLog[] = [];
   /** Sums over all logs. */
@@ -60,7 +63,10 @@ export class KeyedAnswers {
   #displaced = 0;
   #displacedBytes = 0;
   #responseBytes = 0;
-  /** No key is older, and no displaced key. So most entries need not look for expired ones. */
+  /**
+   * Lower bounds on the time of the oldest key and of the oldest displaced key, so that most entries need not
+   * search for expired keys.
+   */
   #noneBeforeMs = Infinity;
   #noneDisplacedBeforeMs = Infinity;
 
@@ -133,7 +139,7 @@ export class KeyedAnswers {
     if (this.#responseBytes > maxKeyBytes) this.#dropResponses(this.#responseBytes - maxKeyBytes);
   }
 
-  /** Reduces `displacedBytes`. All long responses go before the first key. */
+  /** Reduces `displacedBytes` to `maxBytes`. All long responses are dropped before any key is. */
   trim(maxBytes: number, nowMs: number): void {
     this.#dropResponses(this.#displacedBytes - maxBytes);
     while (this.#displacedBytes > maxBytes) this.#forgetEarly(nowMs, 'space');

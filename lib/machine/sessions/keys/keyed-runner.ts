@@ -137,12 +137,14 @@ export class KeyedRunner {
 
   #remember(owner: number, hash: number, answer: NewAnswer): void {
     const { refuses, engineLevel } = this.#changes;
-    // The data may come back, and a repeat with the key must run then.
+    // A refusal for lost data is not recorded: the data may be restored, and a retry with the key must then
+    // run.
     if (refuses) return;
     if (this.#doubts.isWatching) this.#doubts.checkNewKey(this.answers, answer);
     if (engineLevel >= KEY_RETENTION_LEVEL)
       this.answers.add(owner, hash, answer, this.#limits, this.maxDisplacedKeys);
-    // The snapshots of these levels have only the tag, which a digest can also have by chance.
+    // Snapshots at these levels store only the tag, which a digest can also have by chance. So the owner is
+    // read from the digest, as it would be after a restore.
     else this.answers.add(ownerIn(bytesOf(answer.digest, 0, DIGEST_BYTES)), hash, answer, this.#limits, 0);
   }
 }

@@ -20,7 +20,7 @@ export class Trend {
   add(timeMs, { jobs, totals }) {
     const last = this.#samples.at(-1);
     if (last !== undefined && timeMs <= last.timeMs) return;
-    // Totals begin again with a queue that is made anew, and some with each leader.
+    // Totals restart when a queue is recreated, and some totals restart with each leader.
     if (last !== undefined && (totals.done < last.totals.done || totals.pushed < last.totals.pushed))
       this.#samples = [];
     this.#samples = this.#samples.filter((sample) => timeMs - sample.timeMs < KEPT_MS);
