@@ -1,5 +1,5 @@
 import { Buffer } from 'node:buffer';
-import { copyOf } from '../../../protocol/byte-writer.ts';
+import { copyOf, SMALL_BYTES } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeGeneral, decodeValue } from '../../../protocol/msgpack/msgpack-decode.ts';
@@ -33,8 +33,12 @@ export function decodeOrKeep(bytes: Uint8Array, start: number, end: number): unk
   }
 }
 
+/** V8 keeps a short array on its heap until its `buffer` is read. That costs an allocation, so this does not use `Buffer.from(copy.buffer)`. */
 function copyToBuffer(bytes: Uint8Array, start: number, end: number): Buffer {
-  return Buffer.from(copyOf(bytes, start, end).buffer);
+  const copy = Buffer.alloc(end - start);
+  if (end - start > SMALL_BYTES) copy.set(bytes.subarray(start, end));
+  else for (let i = start; i < end; i++) copy[i - start] = bytes[i]!;
+  return copy;
 }
 
 /** Changes arrays and maps in place. The Buffers are views, so no bytes are copied. */
