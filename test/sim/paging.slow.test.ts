@@ -61,7 +61,7 @@ t.test('snapshots hold all data themselves until the level is in force', async (
   node.crash(true);
   features = undefined;
   await cluster.put(1);
-  t.equal(engineLevelIn(node.core.config.features!), ORDER_LEVEL, 'the baseline');
+  t.equal(engineLevelIn(node.core.config.features), ORDER_LEVEL, 'the baseline');
   t.ok((await cluster.save(node)).length > 0);
   node.crash(true);
   await cluster.verify();
