@@ -309,13 +309,13 @@ t.test('a woken pop that gets no memory takes nothing', async (t) => {
 
 t.test('blocking pops that find the stack emptied by others keep no memory', async (t) => {
   const { port, client, memory } = await serveSmallNode(t);
-  await client.stack('s').push(large(0));
+  for (let n = 0; n < 30; n++) await client.stack('s').push(large(0));
   const { release } = memory.pops.keep(64 * MIB);
-  const reply = new RespClient(port).say('BLPOP s 0');
-  await until('it to wait', () => memory.waiting === 1);
-  await client.stack('s').pop();
+  const replies = Promise.all(Array.from({ length: 30 }, () => new RespClient(port).say('BLPOP s 0')));
+  await until('all to wait', () => memory.waiting === 30);
+  for (let n = 0; n < 30; n++) await client.stack('s').pop();
   release();
   await until('the memory to be free', () => isFree(memory));
-  await client.stack('s').push('y');
-  t.equal(await reply, '*2 $1 s $1 y');
+  await client.stack('s').pushMany(Array.from({ length: 30 }, () => 'y'));
+  t.equal((await replies).filter((reply) => reply === '*2 $1 s $1 y').length, 30);
 });
