@@ -65,7 +65,8 @@ function registerUndo(program: Command): void {
     .description(
       'Restores the data that one destructive command removed into a running cluster. Each deletion can be undone ' +
         'once. Shows the plan and asks for confirmation. Newer data is never overwritten, and items that are skipped ' +
-        'for that reason are listed. cordwood inspect prints the undo command for each deletion.',
+        'for that reason are listed. cordwood inspect prints the undo command for each deletion. ' +
+        'The command needs the same permissions and memory as a restore of selected data.',
     )
     .argument('<backup>', 'the URL or directory given to --backup-to')
     .argument('<index>', 'log index of the deletion, as printed by cordwood inspect')
@@ -90,7 +91,9 @@ function registerResume(program: Command): void {
     .summary('resume the queues that restore or recover has paused')
     .description(
       'Resumes the queues that restore or recover has paused, in all namespaces ' +
-        'and in BullMQ. Queues that were already paused before that stay paused.',
+        'and in BullMQ. Queues that were already paused before that stay paused. Run this even if you have resumed ' +
+        'each queue yourself, or a later run would resume a queue that you have paused on purpose. ' +
+        'It needs a client port and a state machine with maps; if you lack either, restore with --no-paused.',
     )
     .option('--namespace <name>', 'resume only the queues in this namespace');
   clusterOptions(command, 30_000).action(async (options: ClusterOptions) => {
@@ -110,7 +113,9 @@ function registerRestore(program: Command): void {
     .description(
       'Writes the data directories of a new cluster that starts with the state in a backup. The new cluster ' +
         'has its own ID, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, ' +
-        '--queue or a similar option, copies only the selected data into a running cluster instead.',
+        '--queue or a similar option, copies only the selected data into a running cluster instead. That needs ' +
+        'about 1 GB of memory, up to 1 KB more for each job, space in TMPDIR, and the read and write permissions, ' +
+        'including on the counters and maps whose names begin with cordwood:restore:.',
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
     .option(
@@ -135,7 +140,7 @@ function registerRestore(program: Command): void {
     command.option(`--${kind} <name>`, `restore only the ${kind} data with this name`, once(`--${kind}`));
   command.option(
     '--lost',
-    'restore only the map keys that fail with DATA_LOST; run this before cordwood discard',
+    'restore only the map keys that fail with DATA_LOST; run this before cordwood discard; a lost value is restored only if the backup has the same revision',
   );
   const parts = command.options.slice(before);
   command
@@ -143,7 +148,7 @@ function registerRestore(program: Command): void {
     .option('--machine <file>', MACHINE_HELP)
     .option(
       '--only-missing',
-      'if the target already has data, restore only the missing keys, jobs, counters and stacks',
+      'if the target already has data, restore only the missing keys, jobs, counters and stacks; an empty stack and a counter at 0 count as existing',
     )
     .option('--merge', 'like --only-missing, but also add to existing counters and push onto existing stacks')
     .option('--replace', 'if the target already has data, delete that data first; implies --repeat-jobs')
