@@ -11,7 +11,8 @@ export function register(program: Command): void {
     .summary('write stacks, maps, counters and queues as JSON lines')
     .description(
       'Writes stacks, maps, counters and queues as JSON lines, from one moment of a running cluster or from a backup. ' +
-        'Changes nothing, and names on stderr what it leaves out. On a running cluster, it needs the backup permission.',
+        'Changes nothing, and names on stderr what it leaves out. On a running cluster, it needs the backup permission, ' +
+        "and downloads a backup even for a single name. It needs up to twice the backup's size in TMPDIR.",
     )
     .argument('[file]', 'file to write, or - for stdout', '-')
     .option('--force', 'replace an existing file');
@@ -39,7 +40,9 @@ export function register(program: Command): void {
     .summary('create stacks, maps, counters and queues from JSON lines')
     .description(
       'Checks a file of JSON lines, and then creates its stacks, maps, counters and queues. Queues are created paused. ' +
-        'To complete an interrupted import, repeat the command. Exit status 1, with nothing imported, if a name already exists.',
+        'To complete an interrupted import, repeat the command. Exit status 1, with nothing imported, if a name already exists. ' +
+        "The command needs the file's size in TMPDIR, and the read and write permissions on the counters whose names begin " +
+        'with cordwood:restore:import:. To abandon an import, delete those counters and the imported names.',
     )
     .argument('<file>', 'file to read, or - for stdin');
   choiceOptions(importing).option(
