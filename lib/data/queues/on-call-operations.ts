@@ -160,7 +160,8 @@ export const onCallOperations: Readonly<
     summary: 'retry failed jobs',
     help:
       'Retries permanently failed jobs: one job, those that match a group or reason, or all of them. Prints ' +
-      'the number of jobs retried. A job that a debounced push has superseded is removed instead.',
+      'the number of jobs retried. A job that a debounced push has superseded is removed instead. ' +
+      'A retried job starts with new attempt and run counts, and waits for any other job that has its key.',
     makesRoom: true,
     takes: [name, ofId, ...FILTER],
     answers: integer('retried'),

@@ -185,7 +185,8 @@ export interface JobInfo<Value = unknown, Result = unknown> {
 export interface JobAttempt {
   /**
    * Two outcomes count towards `maxTries`: `failed`, and `lost` for a lease that has ended. An attempt is `excused` if it
-   * failed together with other jobs, or may never have reached its worker.
+   * failed together with other jobs, or may never have reached its worker. It is `givenBack` if the job was returned or
+   * postponed.
    */
   readonly outcome: 'running' | 'done' | 'failed' | 'lost' | 'excused' | 'givenBack';
   /** When the job was taken, in milliseconds since 1970. */
@@ -337,9 +338,12 @@ export interface QueueSettings {
    * Default 0.
    */
   readonly jitterPercent?: number | undefined;
-  /** Maximum number of failed jobs. Those that failed first are removed. Default 0: no limit. */
+  /**
+   * Maximum number of failed jobs. Those that failed first are removed, even if `onFailed` has not reported them yet.
+   * Default 0: no limit.
+   */
   readonly maxFailed?: number | undefined;
-  /** Failed jobs are removed after this time. Default 0: never. */
+  /** Failed jobs are removed after this time, even if `onFailed` has not reported them yet. Default 0: never. */
   readonly keepFailedMs?: number | undefined;
   /** Maximum number of times a job's handler is started, for any reason. Default 0: no limit. */
   readonly maxRuns?: number | undefined;
