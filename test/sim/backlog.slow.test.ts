@@ -146,7 +146,6 @@ async function returningFollower(
 t.test('a returning follower takes a small snapshot instead of slow commands', async (t) => {
   const [log, chosen] = [await returningFollower('log'), await returningFollower(undefined)];
   t.strictSame([log.installs, chosen.installs], [0, 1]);
-  // A node that starts on a crowded host may leave the processor to others for a second.
   t.ok(log.ms > 5000 && chosen.ms < 2000, `${chosen.ms} ms instead of ${log.ms} ms`);
 });
 

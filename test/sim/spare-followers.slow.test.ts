@@ -3,7 +3,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
 import { SimLog } from '../../lib/testing/cluster/sim-log.ts';
-import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
@@ -131,33 +130,13 @@ t.test('a leader that hands over prefers it to a follower that has just restarte
   t.equal(simulation.leader, warm);
 });
 
-t.test('the needed follower applies in batches, unless somebody reads from it', async (t) => {
-  const { leader, sent, simulation, stream } = await start(t, 2);
+t.test('the needed follower applies each entry as soon as it is committed', async (t) => {
+  const { leader, simulation, stream } = await start(t, 2);
   const follower = simulation.nodes.find((node) => node !== leader)!;
-  const longestLag = async (): Promise<number> => {
-    let lag = 0;
-    for (let i = 0; i < 30; i++) {
-      await stream(1);
-      lag = Math.max(lag, follower.core.commitIndex - follower.raft!.state.appliedIndex);
-    }
-    return lag;
-  };
-  const lag = await longestLag();
-  t.ok(lag >= 4 && lag < 12, `${lag} entries have waited`);
-
-  const reader = simulation.client({ addresses: [clientAddressOf(follower.id)], preferLeader: false });
-  let size: number | undefined;
-  await stream(3);
-  void reader
-    .stack('s')
-    .size()
-    .then((answer) => (size = answer));
-  await Promise.resolve();
-  await simulation.run(3);
-  t.equal(size, sent());
-  t.equal(await longestLag(), 0);
-
-  await stream(135);
-  await simulation.run(110);
-  t.equal(follower.raft!.state.appliedIndex, leader.core.lastIndex, 'nothing is left when the stream ends');
+  let lag = 0;
+  for (let i = 0; i < 30; i++) {
+    await stream(1);
+    lag = Math.max(lag, follower.core.commitIndex - follower.raft!.state.appliedIndex);
+  }
+  t.equal(lag, 0);
 });

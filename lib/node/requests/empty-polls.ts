@@ -15,8 +15,6 @@ import { POLL, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts
 import type { Index } from '../../core/types.ts';
 import type { EmptyAnswer } from '../../machine/abilities.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { ApplyBatching } from '../loop/apply-batching.ts';
-import type { GiveWay } from '../loop/give-way.ts';
 import type { Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import type { BaselineGate } from '../members/baseline-gate.ts';
@@ -34,8 +32,6 @@ export interface EmptyPollsDeps extends Pick<
 > {
   readonly admission: Pick<Admission, 'submit'>;
   readonly applier: { readonly applied: Index };
-  readonly applyBatching: Pick<ApplyBatching, 'interrupt'>;
-  readonly giveWay: Pick<GiveWay, 'end'>;
   readonly baseline: Pick<BaselineGate, 'isClosed'>;
   readonly reads: Pick<PendingReads, 'barrier'>;
   readonly readRouter: { readonly isClosing: boolean };
@@ -121,9 +117,7 @@ export class EmptyPolls {
   }
 
   #add(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { applyBatching, giveWay, loop, options, reads, replies } = this.#deps;
-    giveWay.end();
-    applyBatching.interrupt();
+    const { loop, options, reads, replies } = this.#deps;
     const recipient = recipientOf(sink);
     let line = this.#lines.get(recipient);
     if (line === undefined) this.#lines.set(recipient, (line = { recipient, polls: [], session: 0, seq: 0 }));

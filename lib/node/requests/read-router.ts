@@ -5,8 +5,6 @@ import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
-import type { ApplyBatching } from '../loop/apply-batching.ts';
-import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
 import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import type { Admission } from './admission.ts';
@@ -25,8 +23,6 @@ interface ReadRouterDeps extends Pick<CommonDeps, 'core' | 'holds' | 'state' | '
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
   readonly waiting: WaitingQueries;
-  readonly giveWay: Pick<GiveWay, 'end'>;
-  readonly applyBatching: Pick<ApplyBatching, 'interrupt'>;
 }
 
 /** The entry point of all reads, whether they come from a client or from the node itself. */
@@ -49,9 +45,7 @@ export class ReadRouter {
 
   /** Takes one query frame, and answers it through `sink` as soon as its read level allows. */
   query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { applyBatching, core, giveWay, holds, levels, loop, reads, replies, waiting } = this.#deps;
-    giveWay.end();
-    applyBatching.interrupt();
+    const { core, holds, levels, loop, reads, replies, waiting } = this.#deps;
     const refusal = this.isClosing ? CLOSING : (holds.readRefusal ?? this.#tooLarge(bytes, start, end));
     if (refusal !== null) {
       replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message, refusal.code);
@@ -76,7 +70,6 @@ export class ReadRouter {
     if ((this.#deps.holds.readRefusal ?? this.#tooLarge(bytes, start, end)) !== null) return false;
     const diskReads = state.pager.reads;
     if (!levels.tryServeNow(bytes, start, end, sink)) return false;
-    this.#deps.applyBatching.interrupt();
     // A turn costs more than the read, so one is scheduled only if there is work for it.
     if (reads.needsTurn || state.appliedIndex < core.commitIndex || state.pager.reads !== diskReads)
       loop.wake();

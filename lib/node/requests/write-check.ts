@@ -2,7 +2,6 @@ import { frameEnd, keyOf, nonEmptyCommandStart } from '../../../protocol/client/
 import { GIVE_BACK_KEY_PREFIX, Status } from '../../../protocol/constants.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { RequestRefusal } from '../holds/node-hold.ts';
-import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { Activation } from '../members/activation.ts';
@@ -19,7 +18,6 @@ export interface WriteCheckDeps
   extends MissingCopiesDeps, RefusingDeps, Pick<CommonDeps, 'holds' | 'loop' | 'quiescence' | 'machine'> {
   readonly pipeline: Pipeline;
   readonly shortage: Pick<NodeShortage, 'current' | 'cacheLimit'>;
-  readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
 }
 
@@ -42,8 +40,7 @@ export class WriteCheck implements Stage {
   }
 
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { activation, giveWay, holds, loop, machine, pipeline, shortage, state } = this.#deps;
-    giveWay.end();
+    const { activation, holds, loop, machine, pipeline, shortage, state } = this.#deps;
     const { proposalRefusal } = holds;
     if (proposalRefusal !== null) {
       refuseWrites(this.#deps, bytes, start, end, sink, proposalRefusal);
