@@ -1,13 +1,25 @@
 import { asksForTls, parseAddress } from '../../../protocol/address.ts';
 import { checkOptions, flag, required, timeMs, type Rules } from '../../util/check-options.ts';
 
-/** Settings for sending the server's metrics. */
+/**
+ * Settings for sending the server's metrics to StatsD. Counters and percentiles cover the interval since the previous report.
+ *
+ * A labelled gauge that ends gets a final 0, unless its node restarts meanwhile. The last 10,000 gauges that the limits on
+ * stacks and queues have omitted are still updated.
+ *
+ * The stacks of Redis and HTTP consumers are not sent, so that their names do not pile up in the daemon. Such a stack has
+ * at most one value, no worker and no failed value. Its name is `NAME/CONSUMER/ID`, also with `.` or `:`, where `ID` is a
+ * UUID, or at least six hexadecimal digits that mix numerals and letters.
+ */
 export interface StatsdSettings {
   /** `host:port` of the daemon; the default port is 8125. */
   readonly address: string;
   /** Prefix of every metric name. Default: `cordwood`. */
   readonly prefix?: string | undefined;
-  /** Write labels as tags, as Datadog, Telegraf and Vector read them, instead of as parts of the name. */
+  /**
+   * Write labels as tags, as Datadog, Telegraf and Vector read them, instead of as parts of the name. A tag loses only
+   * `,|#`, white space and control characters.
+   */
   readonly tags?: boolean | undefined;
   /** Flush interval in milliseconds. Default: 10,000. */
   readonly intervalMs?: number | undefined;
