@@ -12,15 +12,18 @@ export interface DashboardOptions {
   /** The mount path, such as `/admin/cordwood`. Not needed with Express or NestJS. */
   readonly path?: string | undefined;
   /**
-   * What users may do: `read` only views, `write` also retries jobs and deletes data, and `admin` also changes the
-   * membership. Default `write`.
+   * What users may do: `read` only views, `write` also retries or cancels jobs and deletes data, and `admin` also
+   * changes the membership. No level can add data, push or pop. Default `write`.
    */
   readonly access?: 'read' | 'write' | 'admin' | undefined;
-  /** Confines its users to the data of this namespace. They do not see the nodes then. */
+  /**
+   * Confines its users to the data of this namespace, such as `default`. They do not see the nodes then. Keep login
+   * sessions in a different namespace.
+   */
   readonly namespace?: string | undefined;
   /**
    * Adds the Raft page, which shows the recent commands of all namespaces, including values that have since been deleted.
-   * Requires `access: 'admin'`. Default false.
+   * Requires `access: 'admin'` and no `namespace`. Default false.
    */
   readonly raftLog?: boolean | undefined;
 }
