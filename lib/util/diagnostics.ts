@@ -5,6 +5,7 @@ import { debugLine, isDebugging } from './logger.ts';
 /**
  * The channels of `node:diagnostics_channel` on which this package publishes, each with its message. `node` is the id
  * of the node that publishes it, because one process may run several. Later versions may add channels and fields.
+ * With `NODE_DEBUG=cordwood`, a process also writes these messages to stderr.
  *
  * @example
  * import { subscribe } from 'node:diagnostics_channel';
