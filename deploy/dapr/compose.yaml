@@ -1,4 +1,7 @@
 # An app with its Dapr component and sidecar. Add these services to those of ../compose.yaml; see docs/dapr.md.
+# Build the image with the packages for gRPC:
+#   docker build -f deploy/Dockerfile -t cordwood:0.14.0 \
+#     --build-arg PACKAGES='@grpc/grpc-js @grpc/proto-loader @grpc/reflection' .
 services:
   shop:
     image: shop

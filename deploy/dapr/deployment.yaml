@@ -1,4 +1,6 @@
-# An app with its Dapr component; see docs/dapr.md.
+# An app with its Dapr component; see docs/dapr.md. Build the image as compose.yaml describes.
+# The pod meets the "restricted" Pod Security Standard. For the injected sidecar to meet it too, install Dapr with the
+# Helm value dapr_sidecar_injector.sidecarDropALLCapabilities=true.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
