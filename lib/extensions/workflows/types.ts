@@ -272,6 +272,13 @@ export interface RunSteps<Events = AnyEvents> {
    *
    * The losing branches do not execute their `finally` blocks, and their running steps may still succeed. An event that
    * a losing branch has already received is not delivered again, so a wait should be the last operation in its branch.
+   *
+   * @example
+   * const { name, value } = await run.race('offer', {
+   *   quoted: () => run.step('quote', ({ signal }) => askForQuote(signal)),
+   *   withdrawn: () => run.waitFor('withdraw'),
+   *   late: () => run.sleep('deadline', 3_600_000),
+   * });
    */
   race<Branches extends Record<string, () => unknown>>(
     name: string,

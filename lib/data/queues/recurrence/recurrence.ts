@@ -13,6 +13,14 @@ import { plan, UNPLANNED } from './schedule-rule.ts';
  *   `30 * * * *` runs both times.
  * - Only the clocks of a majority of the nodes matter. If they are set back by less than 3 hours, no run is repeated.
  *
+ * | form of a cron expression | example |
+ * |---|---|
+ * | any value | `*`, `?` |
+ * | lists, and ranges that may wrap around | `1,15`, `jan,july`, `mon-fri`, `22-2` |
+ * | steps, after a range or after `*` | `8-18/2` |
+ * | the month's last day, last Friday, second Monday | `L`, `friL`, `mon#2` |
+ * | short forms | `@minutely`, `@hourly`, `@daily`, `@midnight`, `@weekdays`, `@weekends`, `@weekly`, `@monthly`, `@yearly`, `@annually` |
+ *
  * Steps restart each hour, day or month, and must not be longer than that. If neither day field begins with `*`, a
  * match in either is sufficient, as in Vixie cron: `0 0 13 * fri` runs on each 13th and on each Friday. Otherwise, both
  * must match.
@@ -22,7 +30,7 @@ import { plan, UNPLANNED } from './schedule-rule.ts';
 export type Recurrence =
   | { readonly everyMs: number; readonly cron?: undefined; readonly tz?: undefined }
   | {
-      /** Second (optional), minute, hour, day, month and day of the week; or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. */
+      /** Second (optional), minute, hour, day, month and day of the week; or a short form, such as `@daily`. */
       readonly cron: string;
       /** The time zone, such as `Europe/Berlin`. Default: UTC. */
       readonly tz?: string | undefined;
