@@ -22,6 +22,9 @@ export interface TestClock {
    * Advances the clock by `ms`. The clock pauses whenever a delay, backoff, lease, timeout or TTL expires or a
    * schedule is due, and lets workers execute the jobs. When the promise resolves, everything that was due has
    * happened, in order.
+   *
+   * A lock that is held across the call expires, because clients renew locks in real time. BullMQ's delays follow
+   * `Date.now()`, which does not move.
    */
   advance(ms: number, options?: AdvanceOptions): Promise<void>;
 }

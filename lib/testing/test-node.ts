@@ -55,7 +55,8 @@ const RULES: Rules<TestNodeOptions> = {
 
 /**
  * Starts a single-node cluster for a test, in a temporary directory and on a free loopback port. The node's clock
- * runs in real time, even if the test uses fake timers. Use `clock.advance` to move it forward.
+ * runs in real time, even if the test uses fake timers. Use `clock.advance` to move it forward. Commits do not wait
+ * for the disk.
  *
  * @example
  * const { client } = await startTestNode({ after: onTestFinished });
