@@ -23,6 +23,8 @@ const SWEEP_POLL_MS = 25;
 /**
  * Makes BullMQ keep its queues in Cordwood. The `connection` option is then a `Client`, or the options of one.
  *
+ * A state machine that you `combine` must include `new BullPart()`.
+ *
  * When nodes fail:
  * - If the leader dies, calls wait for a new leader, and each is applied exactly once. Active jobs keep their locks.
  * - Without a quorum, calls wait, and their queue or worker emits `error` every few seconds. `queue.close()` ends the
