@@ -1,5 +1,6 @@
 // Runs at their limits: more steps and events than one transaction can hold.
 import t from '../../support/tap.ts';
+import { RunKeys } from '../../../lib/extensions/workflows/layout.ts';
 import { MAX_PENDING_EVENTS, MAX_RUN_STEPS } from '../../../lib/extensions/workflows/limits.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
@@ -28,7 +29,9 @@ t.test('a long journal is replayed, emptied and removed, and one step too many h
   t.match(await heldFor(flow, id, 600_000), /at most 25000 steps.*continueAsNew/);
   await flow.fail(id);
   t.equal(calls, 11_000 + MAX_RUN_STEPS);
-  t.equal(await client.map('workflow:long').count('run/'), 2 * MAX_RUN_STEPS + 2);
+  // A record and a mark for each step, the head, the input, and the frontier that the sleep has stored.
+  t.equal(await client.map('workflow:long').count('run/'), 2 * MAX_RUN_STEPS + 3);
+  t.match(await client.map('workflow:long').get(new RunKeys(id).frontier), { round: 0 });
   await clock.advance(DAY_MS + 60_000, { handlerMs: 600_000 });
   t.equal(await client.map('workflow:long').count(), 1);
   t.match(await flow.queue.status(), { failed: 0 });
