@@ -794,6 +794,19 @@ t.test('holdVersion keeps the way back open until an operator activates the vers
   t.equal(await held.send(['add', -1]), -1, 'the new code runs as the old version');
 });
 
+t.test('an operator who activates before the leader is upgraded is told so', async (t) => {
+  const cluster = new Cluster(seats(1), 1, { holdVersion: true });
+  const [leader, ...followers] = await cluster.roles();
+  const { admin } = cluster.simulation.client();
+  const activate = (): Promise<unknown> =>
+    cluster.done(admin.activateFeatures().catch((error: unknown) => error));
+  await cluster.replace(seats(2), followers[0]);
+  const message = `the leader, node ${leader.id}, runs an older version than node ${followers[0].id}`;
+  t.match(await activate(), { code: 'UNSUPPORTED', message });
+  await cluster.replace(seats(1), followers[0]);
+  t.match(await activate(), { activated: { length: 0 } }, 'after a rollback, nothing is left to activate');
+});
+
 t.test('one member with holdVersion is enough, whoever leads', async (t) => {
   for (const holder of [1, 2]) {
     // The options are read once for each node, in the order of their ids.
