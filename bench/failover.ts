@@ -53,21 +53,21 @@ const CALM_MS = 300;
 
 interface Fault {
   readonly strike: (leader: Victim) => Promise<unknown>;
-  readonly mend: (leader: Victim) => Promise<void>;
+  readonly repair: (leader: Victim) => Promise<void>;
 }
 
 const faults: Readonly<Record<string, Fault>> = {
   kill: {
     strike: (leader) => leader.kill(),
-    mend: (leader) => leader.start(),
+    repair: (leader) => leader.start(),
   },
   freeze: {
     strike: async (leader) => void leader.signal('SIGSTOP'),
-    mend: async (leader) => void leader.signal('SIGCONT'),
+    repair: async (leader) => void leader.signal('SIGCONT'),
   },
   stop: {
     strike: (leader) => leader.stop(),
-    mend: (leader) => leader.start(),
+    repair: (leader) => leader.start(),
   },
 };
 
@@ -141,7 +141,7 @@ async function strike(subject: Subject, fault: Fault, outcome: Outcome): Promise
   await gone;
   await delay(CALM_MS);
   outcome.longestGapMs.push(writer.longestGapMs(struckMs, performance.now()));
-  await fault.mend(leader);
+  await fault.repair(leader);
   await writer.stop();
   outcome.failed += writer.unknown + writer.refused - failedBefore;
 }

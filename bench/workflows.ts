@@ -98,7 +98,7 @@ async function speed(): Promise<void> {
       { title: 'CPU ms for a step', of: ({ cpuMs }) => cpuMs, format: fixed(3) },
     ]);
     const one = comparisonTable(await compare(1), [
-      { title: 'ms for a run by itself', of: ({ p50Ms }) => p50Ms, format: fixed(1) },
+      { title: 'ms for a single run', of: ({ p50Ms }) => p50Ms, format: fixed(1) },
     ]);
     process.stdout.write(`${many}\n\n${one}\n\n${method.summary()}\n`);
   } finally {

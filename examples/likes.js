@@ -1,4 +1,4 @@
-// Likes that are counted even during an outage: each node counts by itself, and nothing is lost when the nodes are
+// Likes that are counted even during an outage: each node counts independently, and nothing is lost when the nodes are
 // connected again.
 import { setTimeout } from 'node:timers/promises';
 import { Client, RaftNode, StackMachine } from 'cordwood';

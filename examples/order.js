@@ -1,4 +1,4 @@
-// An order takes goods out of stock in one transaction: it is carried out completely or not at all, even if others
+// An order takes goods out of stock in one transaction: it is executed completely or not at all, even if others
 // order at the same time.
 import { Client, CordwoodError, RaftNode } from 'cordwood';
 import { combine, MapPart } from 'cordwood/primitives';

@@ -195,6 +195,7 @@ function takenBy(checker: ts.TypeChecker, symbol: ts.Symbol): ts.Symbol[] {
 /** Whatever may be left out of plain data; what has methods is no options but somebody's work. */
 function optionsIn(declaration: ts.Node): ts.PropertySignature[] {
   if (!ts.isInterfaceDeclaration(declaration) || declaration.members.some(ts.isMethodSignature)) return [];
+  // oxlint-disable-next-line cordwood/words -- TypeScript's name
   return declaration.members.filter(ts.isPropertySignature).filter((member) => member.questionToken);
 }
 

@@ -173,7 +173,7 @@ try {
       (page) => before.get(page) !== now.get(page),
     );
     if (stale.length > 0) {
-      console.error(`docs/api is out of date; \`npm run docs:api\` writes it anew:\n  ${stale.join('\n  ')}`);
+      console.error(`docs/api is out of date; \`npm run docs:api\` rewrites it:\n  ${stale.join('\n  ')}`);
       process.exitCode = 1;
     }
   } else {

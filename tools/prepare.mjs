@@ -97,7 +97,7 @@ const usesLastBuild =
   command === 'exec' || (command === 'pack' && process.env.npm_config_ignore_scripts === 'true');
 
 const isReused = usesLastBuild && existsSync(at('dist/bin/cordwood.js'));
-/** A package needs its code, current and with its types. An install may go on without: dist/ may be copied in later. */
+/** A package needs its code, current and with its types. An install may continue without: dist/ may be copied in later. */
 const mustBuild = command === 'pack' || command === 'publish';
 
 if (!isReused && mustBuild && (compiler === undefined || !canCheck)) {

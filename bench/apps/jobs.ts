@@ -161,7 +161,7 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
   const meter = new Meter(disk, broker.pids);
   const faults = new Set<string>();
   const onError = (error: unknown): void => void faults.add(`a push failed: ${String(error)}`);
-  const jobs = { pushed: 0, goOn: ratePerS === 0 };
+  const jobs = { pushed: 0, isRunning: ratePerS === 0 };
   const handled = new NumberSet();
   const push = (nowMs: number): void => {
     const value = Buffer.allocUnsafe(valueBytes).fill(0x78);
@@ -173,13 +173,13 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
     const nowMs = performance.now();
     timer.record(nowMs - value.readDoubleLE(0));
     if (!handled.add(value.readUInt32LE(8))) faults.add('a job was delivered twice');
-    if (jobs.goOn) push(nowMs);
+    if (jobs.isRunning) push(nowMs);
   });
   // The time of the push itself: the timer's millisecond would be as long as what is measured.
   const pushing = paced(ratePerS, warmS + measureS, () => push(performance.now()));
-  if (jobs.goOn) for (let i = 0; i < outstanding; i++) push(performance.now());
+  if (jobs.isRunning) for (let i = 0; i < outstanding; i++) push(performance.now());
   const figures = await timer.measure(meter, warmS, measureS);
-  jobs.goOn = false;
+  jobs.isRunning = false;
   await pushing;
   await until(
     () => handled.size === jobs.pushed || undefined,

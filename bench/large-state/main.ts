@@ -28,7 +28,7 @@ npm run bench -- large-state [options]
   --against=3158201a   the revision with which data that fits is compared, as in the benchmark compare; empty: none
   --cgroup=DIR      where the node's memory cgroup is made. Default: below that of this process, if allowed; off: none
   --data=DIR        where the data goes
-  --keep            leave the data in DIR, and go on with what is there: the steps can be run one at a time
+  --keep            leave the data in DIR, and continue with what is there: the steps can be run one at a time
 
 The status is 1 if a mark is missed.
 `;

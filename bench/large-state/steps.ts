@@ -150,7 +150,7 @@ async function* follower(subject: Subject, plan: Plan): ReturnType<Step> {
   }
 }
 
-/** The node goes on with a recovery of its directory, and then with a restored backup. So `drain` checks both. */
+/** The node continues with a recovery of its directory, and then with a restored backup. So `drain` checks both. */
 async function* tools(subject: Subject): ReturnType<Step> {
   const { directory, kind, node } = subject;
   if (kind.isEmbedded === true) return;

@@ -19,7 +19,7 @@ export interface NodeLimits {
   readonly cgroup: string | null;
 }
 
-/** What a later run needs to go on with the same data. */
+/** What a later run needs to continue with the same data. */
 interface Ledger {
   readonly ports: readonly number[];
   added: number;
@@ -118,7 +118,7 @@ export class Subject implements AsyncDisposable {
     this.node = new LimitedNode(kind, directory, limits, 1, ledger.ports);
   }
 
-  /** Goes on with the data in `directory`, if there is any. The node is not started. */
+  /** Continues with the data in `directory`, if there is any. The node is not started. */
   static async open(kind: Kind, directory: string, limits: NodeLimits): Promise<Subject> {
     mkdirSync(directory, { recursive: true });
     const file = `${directory}/ledger.json`;

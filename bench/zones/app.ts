@@ -1,4 +1,4 @@
-/** One replica of an app, which uses the node in its own zone. It carries out the calls of its parent process. */
+/** One replica of an app, which uses the node in its own zone. It executes the calls of its parent process. */
 import { Client, RaftNode } from '../../lib/index.ts';
 import { atRandom } from '../apps/paced.ts';
 import { connectRabbitMq } from '../peers/queues/rabbitmq.ts';

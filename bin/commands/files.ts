@@ -169,7 +169,7 @@ function registerRestore(program: Command): void {
   const taskOf = (option: Option): string => {
     if (FOR_CHOICE.includes(option.long!)) return 'Options:\n  Choose the state:';
     if (FOR_NEW_CLUSTER.includes(option.long!)) return '  Make a new cluster:';
-    if (option.long === '--lost') return '  Bring lost keys back:';
+    if (option.long === '--lost') return '  Restore lost keys:';
     if (forPart.includes(option)) return '  Copy a part into a running cluster:';
     return forRunning.includes(option) ? '  Reach the running cluster:' : FOR_ANY_TASK;
   };

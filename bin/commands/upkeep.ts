@@ -9,7 +9,7 @@ import { withAdmin } from './member.ts';
 const TIMEOUT_MS = 600_000;
 const RESTORE_FIRST =
   'if a backup has these keys, restore them before you run discard: cordwood restore BACKUP --lost';
-const MEND_RUNS =
+const REPAIR_RUNS =
   'if the discarded data belongs to a workflow, check and repair its runs: ' +
   'cordwood queue push workflow:NAME/upkeep \'{"task":"mend"}\' --json-value';
 
@@ -39,7 +39,7 @@ async function discard(options: ClusterOptions & { readonly dryRun?: boolean }):
     ...result.discarded.map((text) => `${dryRun === true ? 'would discard' : 'discarded'} ${text}`),
     ...result.left.map((text) => `left ${text}`),
     ...(dryRun === true && mayBeOf('map') ? [RESTORE_FIRST] : []),
-    ...(dryRun !== true && ['map', 'queue'].some(mayBeOf) ? [MEND_RUNS] : []),
+    ...(dryRun !== true && ['map', 'queue'].some(mayBeOf) ? [REPAIR_RUNS] : []),
   ];
   if (result.left.length > 0) process.exitCode = ExitCode.negative;
   if (json === true) printLine(JSON.stringify(result));

@@ -48,11 +48,11 @@ export function chooseSpares(s: CoreState): void {
   // One stall of a second must not make the next hundred commits wait for a follower that has just died.
   if (pace.awaitedMs <= nowMs)
     pace.usualMs += WEIGHT * (Math.min(nowMs, lateAtMs(pace)) - pace.awaitedMs - pace.usualMs);
-  const goesOn = nowMs - pace.lastMs < spareHoldMs / 2 && s.log.sizeAt(commitIndex) <= MAX_STREAM_ENTRY_BYTES;
-  pace.streak = goesOn
+  const isFast = nowMs - pace.lastMs < spareHoldMs / 2 && s.log.sizeAt(commitIndex) <= MAX_STREAM_ENTRY_BYTES;
+  pace.streak = isFast
     ? Math.min(pace.streak + 1, 2 * STREAM_COMMITS)
     : Math.max(pace.streak - INTERRUPTION_COST, 0);
-  const isStream = goesOn && pace.streak >= STREAM_COMMITS;
+  const isStream = isFast && pace.streak >= STREAM_COMMITS;
   pace.lastMs = nowMs;
   pace.awaitedMs = Infinity;
   for (const pr of s.progress.values()) {

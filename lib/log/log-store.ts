@@ -11,7 +11,7 @@ import type { Config, EntryId, HardState, Index, NodeId, SnapshotMeta, Term } fr
  * disk; both run the same code beneath.
  */
 export interface LogStore {
-  /** What recovery found on disk, or what `mend` has made of it. */
+  /** What recovery found on disk, or what `rebuild` has made of it. */
   readonly recovery: Recovery;
 
   /**
@@ -76,7 +76,7 @@ export interface LogStore {
   offer(range: EntryRange): Promise<EntriesOffer>;
 
   /** Adds to what is left of a damaged log. Once that is complete, it becomes the log, which takes writes again. */
-  mend(help: LogHelp): Promise<MendingProgress>;
+  rebuild(help: LogHelp): Promise<RebuildProgress>;
 
   readonly snapshots: PagedSnapshotStore;
 
@@ -225,7 +225,7 @@ export interface GuessedEntry {
   readonly doubt: 'bit' | 'unproven';
 }
 
-export interface MendingProgress {
+export interface RebuildProgress {
   /** The entries that are needed next; null if none are, or the end of the log is needed first. */
   readonly wanted: EntryRange | null;
   /** The log once it is whole; null until then. */
@@ -256,10 +256,10 @@ export interface Recovery {
   readonly covered: LogDamage | null;
   /** Files that were damaged, and have been repaired from their parity. */
   readonly repaired?: readonly string[];
-  /** Set if the log is damaged and `mend` may repair it. */
+  /** Set if the log is damaged and `rebuild` may repair it. */
   readonly ending?: LogEnding;
   /** Damage in the log that has been repaired without other nodes. */
-  readonly mended?: readonly LogDamage[];
+  readonly corrections?: readonly LogDamage[];
   /** The log is whole, but may once have been longer: its recorded length is greater, or the record is lost. */
   readonly doubt: LogDamage | null;
   /** Set if the only reason for `doubt` is that the vote file was lost. */

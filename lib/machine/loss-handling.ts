@@ -5,7 +5,7 @@ import type { Place } from '../bytes/paging/pool-content.ts';
  * Lets a part park lost values, so that they do not block others. Nothing is removed, so a copy can still
  * restore them.
  */
-export interface Siding {
+export interface Parking {
   /** Whether the value with this key in this map of the store blocks others. It may throw for a bad page. */
   isInTheWay(map: number, key: Uint8Array): boolean;
   /** Returns up to `most` parked keys. */
@@ -64,7 +64,7 @@ export interface LossHandling {
   readonly nameKeys?: (range: LostRange, isValue: boolean) => string | null;
 
   /** Offered by a part in which a lost value would hold up others. */
-  readonly siding?: () => Siding;
+  readonly parking?: () => Parking;
 
   /**
    * Returns how many ids of `CountedIds.skip` a command takes; `Infinity` if that depends on the state. It reads no

@@ -97,9 +97,9 @@ export function route<Key extends Ability>(
   return to.machine[key] === undefined ? null : (to as Route<Having<Key>>);
 }
 
-type Question<Further, Answer> = (bytes: Uint8Array, start: number, end: number, further: Further) => Answer;
-type FurtherOf<Key extends Ability> = Having<Key>[Key] extends Question<infer F, unknown> ? F : never;
-type AnswerOf<Key extends Ability> = Having<Key>[Key] extends Question<never, infer A> ? A : never;
+type Lookup<Further, Answer> = (bytes: Uint8Array, start: number, end: number, further: Further) => Answer;
+type FurtherOf<Key extends Ability> = Having<Key>[Key] extends Lookup<infer F, unknown> ? F : never;
+type AnswerOf<Key extends Ability> = Having<Key>[Key] extends Lookup<never, infer A> ? A : never;
 
 /** Asks the part that gets the request in `bytes[start, end)` about it. Returns undefined if that part lacks `key`. */
 export function ask<Key extends Ability>(
@@ -111,8 +111,8 @@ export function ask<Key extends Ability>(
   further?: FurtherOf<Key>,
 ): AnswerOf<Key> | undefined {
   const to = descend(machine, key, bytes, start, end);
-  const question = to.machine[key] as Question<unknown, AnswerOf<Key>> | undefined;
-  return question?.call(to.machine, bytes, to.start, end, further);
+  const lookup = to.machine[key] as Lookup<unknown, AnswerOf<Key>> | undefined;
+  return lookup?.call(to.machine, bytes, to.start, end, further);
 }
 
 /** Like `ask`, for the members of `LOSS` that are about a command. */
@@ -125,10 +125,10 @@ export function askLoss<Key extends 'newIds' | 'reads' | 'takesJob'>(
   damage?: readonly Place[],
 ): ReturnType<Required<LossHandling>[Key]> | undefined {
   const to = descend(machine, LOSS, bytes, start, end);
-  const question = to.machine[LOSS]?.[key] as
-    | Question<unknown, ReturnType<Required<LossHandling>[Key]>>
+  const lookup = to.machine[LOSS]?.[key] as
+    | Lookup<unknown, ReturnType<Required<LossHandling>[Key]>>
     | undefined;
-  return question?.(bytes, to.start, end, damage);
+  return lookup?.(bytes, to.start, end, damage);
 }
 
 /** Yields each machine at which a search for `key` can end, whether or not it has it. */

@@ -56,11 +56,11 @@ const MAX_SPANS = 50_000;
  * A slow transaction claims each hold twice, so this many claims mean that it has lost a conflict despite a
  * hold.
  */
-const INSISTENT_CLAIMS = 3;
+const CONTESTED_CLAIMS = 3;
 /** A character that sorts after every byte. */
 const HIGHEST = '\u0100';
 
-interface Hold {
+interface WriteHold {
   /** Its place in the line. */
   readonly number: number;
   readonly untilMs: number;
@@ -83,7 +83,7 @@ export class WriteHolds {
   /** Changes whenever a held write may have become free. */
   version = 0;
   /** By ticket, the oldest first. */
-  readonly #holds = new Map<number, Hold>();
+  readonly #holds = new Map<number, WriteHold>();
   #spans = 0;
 
   get isEmpty(): boolean {
@@ -98,10 +98,10 @@ export class WriteHolds {
   }
 
   /** When the last hold ends whose transaction has lost in spite of it; 0 if there is none. */
-  get insistsUntilMs(): number {
+  get contestedUntilMs(): number {
     let endMs = 0;
     for (const { claims, untilMs } of this.#holds.values())
-      if (claims >= INSISTENT_CLAIMS) endMs = Math.max(endMs, untilMs);
+      if (claims >= CONTESTED_CLAIMS) endMs = Math.max(endMs, untilMs);
     return endMs;
   }
 
@@ -194,7 +194,7 @@ function sizeOf(byPart: SpansByPart): number {
  * Returns the whole map of a key. For a name that the hold lacks, such as `hits/12:01` after `hits/12:00`, it returns all
  * names that begin like both. It never returns a whole part, which would reach the data of unrelated apps.
  */
-function widened({ byPart }: Hold, span: KeySpan): KeySpan {
+function widened({ byPart }: WriteHold, span: KeySpan): KeySpan {
   const held = byPart.get(span.part) ?? [];
   const at = firstUpTo(held, span.from);
   const shared = Math.max(...[at - 1, at].map((near) => sharedLength(span.from, held[near]?.from ?? '')));
@@ -217,13 +217,13 @@ function sharedLength(one: string, other: string): number {
   return length;
 }
 
-function overlaps({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
+function overlaps({ byPart }: WriteHold, { part, from, to }: KeySpan): boolean {
   const held = byPart.get(part);
   const first = held?.[firstUpTo(held, from)];
   return first !== undefined && first.from <= to;
 }
 
-function covers({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
+function covers({ byPart }: WriteHold, { part, from, to }: KeySpan): boolean {
   const held = byPart.get(part);
   const first = held?.[firstUpTo(held, from)];
   return first !== undefined && first.from <= from && to <= first.to;

@@ -4,7 +4,7 @@ import type { ServiceDefinition, ServiceDeps } from '../node/services/node-servi
 import { checkOptions, required, type Rules } from '../util/check-options.ts';
 import { movableClocks, type MovableTimer, movableTimers } from '../util/movable-timer.ts';
 import { pause, type Runtime, systemRuntime } from '../util/runtime.ts';
-import { workOf } from '../machine/questions.ts';
+import { workOf } from '../machine/lookups.ts';
 
 export interface AdvanceOptions {
   /**

@@ -143,14 +143,14 @@ export class OutgoingLane implements DialHost {
   setAddress(address: Address): void {
     this.#address = address;
     this.#pace.hurry();
-    if (this.#state !== 'idle' && this.#state !== 'closed') this.#dialAnew();
+    if (this.#state !== 'idle' && this.#state !== 'closed') this.#replaceConnection();
   }
 
   /** Abandons the present connection and makes a new one. */
   renew(): void {
     if (this.#state !== 'up') return;
     this.#pace.lost();
-    this.#dialAnew();
+    this.#replaceConnection();
   }
 
   /**
@@ -160,7 +160,7 @@ export class OutgoingLane implements DialHost {
    */
   replace(minAgeMs: number): void {
     if (this.#state !== 'up' || this.#pace.connectedMs < minAgeMs) return;
-    if (this.#connection?.target.encrypted !== true) this.#dialAnew();
+    if (this.#connection?.target.encrypted !== true) this.#replaceConnection();
     else this.#successor ??= { connection: this.#connect(true, true), welcome: null, onEncrypted: null };
   }
 
@@ -214,7 +214,7 @@ export class OutgoingLane implements DialHost {
     const isSuccessor = connection === this.#successor?.connection;
     // Once the two nodes have refused each other, the old connection must not be used any longer.
     if (isSuccessor && this.#successor?.onEncrypted === null) {
-      this.#dialAnew();
+      this.#replaceConnection();
       return;
     }
     if (code === 'TLS_REQUIRED' && encryption.demanded(connection.target.encrypted) && !isSuccessor) {
@@ -243,7 +243,7 @@ export class OutgoingLane implements DialHost {
     else this.#onClose(connection, error);
   }
 
-  #dialAnew(): void {
+  #replaceConnection(): void {
     const wasUp = this.#state === 'up';
     // The connection is abandoned, because its end says nothing about the peer. It is reset so that the kernel stops
     // sending data that is no longer wanted.

@@ -6,7 +6,7 @@ import type {
   WorkSurvey,
 } from '../../protocol/client/work-list.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { workByNamespace } from '../machine/questions.ts';
+import { workByNamespace } from '../machine/lookups.ts';
 import type { Requests } from '../node/api/requests.ts';
 import { waitUntil } from '../node/loop/turn-loop.ts';
 import { mustLead } from '../node/members/config-change.ts';

@@ -62,8 +62,8 @@ export interface EffectsAnswer {
   readonly leaders?: readonly number[] | undefined;
 }
 
-export function encodeEffectsQuestion(question: EffectsQuestion): Uint8Array {
-  return mapFrame(PeerKind.effectsQuestion, question);
+export function encodeEffectsQuestion(query: EffectsQuestion): Uint8Array {
+  return mapFrame(PeerKind.effectsQuestion, query);
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */

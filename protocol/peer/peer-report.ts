@@ -118,6 +118,8 @@ function readRoom(bytes: Uint8Array, at: number): PeerRoom {
   };
 }
 
+/* oxlint-disable cordwood/words -- the protocol and its vectors name the fields of a clock reading */
+
 /**
  * What a node's clocks show. Two nodes compare their clocks with three of these: a query, an answer that is
  * also a query, and its answer.
@@ -148,3 +150,5 @@ export function decodeClock(bytes: Uint8Array, start: number, end: number): Cloc
   const field = (place: number): number => readField(bytes, start + PEER_HEADER_BYTES + 8 * place);
   return { wallMs: field(0), clusterMs: field(1), question: field(2), answers: field(3) };
 }
+
+/* oxlint-enable cordwood/words */

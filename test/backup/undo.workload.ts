@@ -41,8 +41,8 @@ function stateInMemory(): PastState {
 async function deletionsOf(program: Program, client: Client, name: string): Promise<Entry[]> {
   const { backup } = program;
   // A read makes sure that the node which reports the index is not behind.
-  await program.insist(() => client.map(name).count());
-  const { commitIndex } = await program.insist(() => client.status());
+  await program.retry(() => client.map(name).count());
+  const { commitIndex } = await program.retry(() => client.status());
   while (((await listExtents(backup)).at(-1)?.lastIndex ?? 0) < commitIndex) await program.pause();
   const found: Entry[] = [];
   for (const { bases, history } of await listExtents(backup)) {
@@ -60,7 +60,7 @@ async function deletionsOf(program: Program, client: Client, name: string): Prom
 async function undo(program: Program, client: Client, { entry, history }: Entry): Promise<string> {
   const options = { history, yes: true, json: true, timeout: 120_000 } as UndoOptions;
   let outcome = '';
-  await program.insist(() =>
+  await program.retry(() =>
     undoFrom(program.backup, entry, options, {
       connected: (_, work) => work(client),
       newState: stateInMemory,
@@ -99,7 +99,7 @@ const mistakes: Workload = {
     /** Resolves to whether there was a job. */
     async function work(program: Program, client: Client, name: string, fails: boolean): Promise<boolean> {
       const keepsIds = client.partCalls.level('queue') >= QueueLevel.originals;
-      const job = await program.insist(() => unless('NOT_FOUND', client.queue<string>(name).take()));
+      const job = await program.retry(() => unless('NOT_FOUND', client.queue<string>(name).take()));
       if (job === undefined) return false;
       assert(!finished.has(job.value), `${job.value} runs again after it has finished`);
       assert.equal(job.id, ids.get(job.value) ?? job.id, `${job.value} has a new ID`);
@@ -155,7 +155,7 @@ const mistakes: Workload = {
             undone.add(each.entry);
           }
           const { newest } = own;
-          const stored = await program.insist(() => map.get('newest'));
+          const stored = await program.retry(() => map.get('newest'));
           assert((stored ?? 0) >= newest, `the key has ${stored} after ${newest} was written`);
           program.progress();
         };

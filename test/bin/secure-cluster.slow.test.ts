@@ -86,7 +86,7 @@ t.test('variables can replace the options, and nc prints no token', async (t) =>
   );
 });
 
-t.test('questions about the whole cluster report why no node answers', async (t) => {
+t.test('queries about the whole cluster report why no node answers', async (t) => {
   const known = ['--addr', address, '--ca', ca];
   for (const command of ['status', 'members', 'explain']) {
     const { code, stdout, stderr } = await host.run([command, ...known]);

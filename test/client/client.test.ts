@@ -14,7 +14,7 @@ t.test('an idempotency key makes a command run once', async (t) => {
   t.equal(await client.stack('a').push(1, { idempotencyKey: 'x' }), 1);
   t.equal(await client.stack('a').push(1, { idempotencyKey: 'x' }), 1);
   t.equal(await client.stack('a').size(), 1);
-  t.equal(cluster.sessionsOpened, 1, 'copies that the client sends by itself are known by their number');
+  t.equal(cluster.sessionsOpened, 1, 'copies that the client sends automatically are known by their number');
 });
 
 t.test('raw commands and queries return status and body', async (t) => {
@@ -183,7 +183,7 @@ t.test('connecting', async (t) => {
     await using client = await Client.connect({ addresses: [...addresses, living.node(1).address] });
     t.equal(await client.stack('left behind').push(1, { timeoutMs: 20_000 }), 1);
     t.equal(client.clusterId, 'living');
-    // From now on it counts for good.
+    // From now on it counts permanently.
     old.setLeader(1);
     living.setLeader(null);
     const waiting = client.stack('left behind').push(2, { timeoutMs: 1_500 });

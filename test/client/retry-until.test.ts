@@ -78,8 +78,8 @@ async function workOn(
 }
 
 for (const code of ErrorCodes.filter((each) => each !== 'BAD_OPTION')) {
-  const goesOn = PASSING.includes(code);
-  t.test(`${code}: ${goesOn ? 'the call is repeated' : 'the call gives up'}`, async (t) => {
+  const continues = PASSING.includes(code);
+  t.test(`${code}: ${continues ? 'the call is repeated' : 'the call gives up'}`, async (t) => {
     const error = new CordwoodError(code, 'once');
     const outcomes = await Promise.allSettled([
       workOn(jobWith([]).job, error),
@@ -100,7 +100,7 @@ for (const code of ErrorCodes.filter((each) => each !== 'BAD_OPTION')) {
     // Only a worker outlasts lost data: the leader is about to set that job aside.
     t.strictSame(
       outcomes.map(({ status }) => status === 'fulfilled'),
-      [goesOn || code === 'DATA_LOST', goesOn, goesOn],
+      [continues || code === 'DATA_LOST', continues, continues],
     );
   });
 }

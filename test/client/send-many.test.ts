@@ -139,7 +139,7 @@ t.test('an aborted signal ends all waiting commands, and finished ones keep thei
   const controller = new AbortController();
   const many = errorOf(client.pushMany(pushes(4), { signal: controller.signal }));
   await node.until(() => seen === 4);
-  // The answers before have arrived when that of the question has.
+  // The answers before have arrived when that of the query has.
   await client.status();
   controller.abort();
   const { code, outcome, results } = await many;

@@ -217,7 +217,7 @@ t.test('drain does not wait for keep-alives', async (t) => {
   await draining;
   const before = requests.frames.length;
   requests.answers = () => true;
-  // The one that was not answered ends by itself, and the next one is made.
+  // The one that was not answered ends on its own, and the next one is made.
   await client.pass(11_000);
   t.ok(requests.frames.slice(before).some(({ kind }) => kind === Kind.keepAlive));
 });

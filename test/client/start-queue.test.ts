@@ -16,7 +16,7 @@ t.test('quick handlers seldom cost a turn of the event loop, and slow ones alway
     started++;
     nowMs += tookMs;
   });
-  /** Each answer arrives by itself. Returns how many handlers have started, and how many turns are awaited. */
+  /** Each answer arrives separately. Returns how many handlers have started, and how many turns are awaited. */
   const answer = async (...durationsMs: number[]): Promise<number[]> => {
     for (const ms of durationsMs) queue.add(ms);
     queue.run();

@@ -50,7 +50,7 @@ t.test('both ports announce the end of their certificate until there is a new on
   t.equal(node.explain().findings.filter(({ code }) => code === 'CERT_FILES').length, 2);
 
   writeCertificates(certs, nodeCertificate());
-  // They may have been taken up a moment ago, by themselves.
+  // They may have been taken up a moment ago, automatically.
   t.match(await server.reload(), [
     { files: 'peerCertificates', fault: null },
     { files: 'certificates', fault: null },

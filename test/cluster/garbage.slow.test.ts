@@ -60,7 +60,7 @@ const garbage: Record<string, () => Buffer[]> = {
   'nothing at all': () => [],
 };
 
-/** Sends it, in pieces; ends when the other side closes, or by itself. */
+/** Sends it, in pieces; ends when the other side closes, or on its own. */
 function send(port: number, pieces: readonly Buffer[], linger: boolean): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1');

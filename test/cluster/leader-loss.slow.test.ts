@@ -13,7 +13,7 @@ t.test('three nodes', async (t) => {
     const leader = await cluster.settled();
     await client.stack('frozen').push('before');
     leader.freeze();
-    // Nothing tells that it is frozen but its silence: the client looks for another node by itself.
+    // Nothing tells that it is frozen but its silence: the client looks for another node automatically.
     t.equal(await client.stack('frozen').push('meanwhile'), 2);
     const next = await cluster.leader();
     t.not(next.id, leader.id);

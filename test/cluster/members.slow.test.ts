@@ -86,6 +86,6 @@ t.test('an emptied node is refused, and says what to do', async (t) => {
     ),
   );
   const client = await cluster.client();
-  t.equal(await client.stack('s').push(1), 1, 'the others go on');
+  t.equal(await client.stack('s').push(1), 1, 'the others continue');
   t.equal(status.lastIndex, 0, 'it got nothing');
 });

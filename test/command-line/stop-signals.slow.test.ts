@@ -33,7 +33,7 @@ t.test('a second request ends the process at once', async (t) => {
     signals.receive('SIGTERM');
     await pass();
     signals.receive('SIGHUP');
-    t.strictSame(heard, ['SIGTERM'], 'a terminal that closes after all does not insist');
+    t.strictSame(heard, ['SIGTERM'], 'a terminal that closes after all is no second signal');
     signals.receive(signal);
     t.strictSame(heard, ['SIGTERM', exitStatus]);
   }

@@ -55,7 +55,7 @@ t.test('an idle leader quiesces, and its followers do not suspect it', async (t)
   );
   const gaps = times.slice(1).map((time, i) => time - times[i]!);
   t.strictSame(gaps, [REST, REST, REST]);
-  t.equal(turns, 4 * times.length, 'a question and an answer for each follower, and nothing else is said');
+  t.equal(turns, 4 * times.length, 'a query and an answer for each follower, and nothing else is said');
   t.strictSame([leader.role, leader.term], ['leader', term]);
   t.ok([2, 3].every((id) => leader.isActive(leader.progressOf(id)!, trio.now)));
 });
@@ -73,7 +73,7 @@ t.test('a leader quiesces only if that is allowed and all followers have answere
   const trio = new Trio(false, { idleHeartbeatMs: IDLE, restMs: REST });
   const leader = trio.lead();
   until(trio, () => leader.state.quiescenceMs > 0, without(3));
-  t.equal(leader.state.quiescenceMs, 0, 'one that is silent may need a connection anew');
+  t.equal(leader.state.quiescenceMs, 0, 'one that is silent may need a new connection');
   t.equal(leader.role, 'leader');
   t.notOk(leader.isActive(leader.progressOf(3)!, trio.now));
   t.ok(until(trio, () => leader.state.quiescenceMs > 0) <= 2 * IDLE, 'it is there again');

@@ -1,5 +1,5 @@
 // @shares-process
-// A write that the library makes by itself must not undo a later write of the program.
+// A write that the library makes automatically must not undo a later write of the program.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from '../support/tap.ts';
 import type { CallOptions } from '../../lib/client/options.ts';

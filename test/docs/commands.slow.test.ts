@@ -66,7 +66,7 @@ t.test('the page has the help of every command', async (t) => {
   const head = text.slice(0, text.indexOf(HELP_BEGINS) + 1);
   const now = `${head}## Connection options\n\nA command whose help says \`${CONNECTION_MARK.trim()}\` has all of these.\n\n\`\`\`\n${shared.join('')}\`\`\`\n\n${sections.join('\n')}`;
   if (process.env['UPDATE_DOCS'] === '1') writeFileSync(path.join(root, FILE), now);
-  else t.equal(text, now, `UPDATE_DOCS=1 writes ${FILE} anew`);
+  else t.equal(text, now, `UPDATE_DOCS=1 rewrites ${FILE}`);
 });
 
 t.test('commands in documents have the options that they are given', async (t) => {

@@ -22,7 +22,7 @@ t.test('openapi.json describes the operations of the tables', async (t) => {
   const before = JSON.parse(readDocument('docs/openapi.json')) as Description;
   const now = withDerived(before);
   if (updates) writeFileSync(file, (await format(file, now, JSON.parse(readDocument('.oxfmtrc.json')))).code);
-  else t.strictSame(before, JSON.parse(now), 'UPDATE_DOCS=1 writes it anew');
+  else t.strictSame(before, JSON.parse(now), 'UPDATE_DOCS=1 rewrites it');
   const ids = now.match(/"operationId":"\w+"/g)!;
   t.equal(new Set(ids).size, ids.length, 'no two requests have the same operationId');
 });
@@ -37,5 +37,5 @@ t.test('http.md lists the requests of each table', async (t) => {
     now = now.replace(old, () => `${manualOf(table)}\n`);
   }
   if (updates) writeFileSync(path.join(root, 'docs/http.md'), now);
-  else t.equal(before, now, 'UPDATE_DOCS=1 writes the tables anew');
+  else t.equal(before, now, 'UPDATE_DOCS=1 rewrites the tables');
 });

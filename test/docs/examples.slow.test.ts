@@ -15,7 +15,7 @@ import { root } from '../support/root.ts';
 
 type Check = (t: Test, code: string, needs?: string) => Promise<void>;
 
-/** Programs that need a cluster, or do not end by themselves. All others run alone. */
+/** Programs that need a cluster, or do not end on their own. All others run alone. */
 const CHECKS = new Map<string, Check>([
   ['client.js', checkClient],
   ['http-server.js', checkServer],

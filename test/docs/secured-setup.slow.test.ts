@@ -213,7 +213,7 @@ async function explain(code: string): Promise<void> {
   await security.type(code);
 }
 
-/** Follows a block, but delays its `cordwood reload` until every node has found the files by itself and logged `lines`. */
+/** Follows a block, but delays its `cordwood reload` until every node has found the files automatically and logged `lines`. */
 async function followWithLateReload({ code, name }: Fence, lines: readonly string[]): Promise<void> {
   const reloadAt = code.search(/^cordwood reload$/m);
   if (reloadAt < 0) throw new Error(`${name} has no cordwood reload`);

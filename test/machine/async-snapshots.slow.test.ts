@@ -54,7 +54,7 @@ const FORMS: Record<string, (blob: StateMachine) => StateMachine> = {
 for (const [name, form] of Object.entries(FORMS))
   t.test(`asynchronous chunks from a reused buffer: ${name}`, async (t) => {
     const dataDir = testDir(t);
-    // The initial content is in no log entry, so only a snapshot can bring it back.
+    // The initial content is in no log entry, so only a snapshot can restore it.
     const blob = new StreamingBlobMachine(patternOf(1_000_000));
     const [node, client] = await start(t, dataDir, form(blob));
     if (name !== 'alone') await client.map('m').put('k', 1);

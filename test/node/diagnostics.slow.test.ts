@@ -58,7 +58,7 @@ t.test('a cluster publishes elections, roles, connections, snapshots and slow wr
   cluster.gate(follower.id).stall();
   await client.stack('s').push(2);
   await cluster.elapse(0.5);
-  cluster.gate(follower.id).goOn();
+  cluster.gate(follower.id).resume();
   const write = await until('a slow write', () => slow.find(({ node }) => node === follower.id));
   t.ok(write.durationMs > 20);
 

@@ -686,6 +686,7 @@ golden(
     peer('mergedProbe', { lane: 2, confirms: true }),
     peer('mergedKeys', { content: 'e80300000000000078563412000100010000006b05' }),
     peer('messages', { type: 0, stream: 7, batch: 1, messages: ['95a463686174cd12670100a568656c6c6f'] }),
+    // oxlint-disable-next-line cordwood/words -- the protocol and its vectors name this field
     peer('clock', { wallMs: 1_767_225_600_000, clusterMs: 1_767_225_600_012, question: 8, answers: 3 }),
     peer('snapshotBegin', {
       leaderTerm: 6,

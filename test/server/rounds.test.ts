@@ -8,7 +8,7 @@ import { socketPair } from '../support/socket-pair.ts';
 const PIECE_BYTES = 32 << 10;
 const SENT_BYTES = 2 << 20;
 
-t.test('clients that go on sending take turns, and their end is noticed', async (t) => {
+t.test('clients that continue sending take turns, and their end is noticed', async (t) => {
   const queue = new RoundQueue(new RoundSize(() => 0));
   const accepted: Socket[] = [];
   const ends: Promise<unknown>[] = [];

@@ -421,7 +421,7 @@ t.test('a closing server serves clients until they have switched to a new leader
   await closed;
 });
 
-t.test('HTTP requests that cannot be carried out are answered before the server closes', async (t) => {
+t.test('HTTP requests that cannot be executed are answered before the server closes', async (t) => {
   const { node, port, server } = await open(t, { closeGraceMs: 4_000 });
   t.equal((await ask(port, '/sCreate', { body: 'closing' })).status, 201, 'the gateway has its session');
   node.holding = true;

@@ -21,7 +21,7 @@ t.test('a part that nodes get one by one is activated once, and replicas stay eq
       try {
         await client.send([NoteOp.put, 'last', 'text', 1]);
       } catch (error) {
-        // A member that has lost its disk for good keeps a part from being activated.
+        // A member that has permanently lost its disk keeps a part from being activated.
         if ((error as CordwoodError).code !== 'UNSUPPORTED') throw error;
       }
       const [text, revision] = await client.ask<[null, number]>([NoteOp.get, 'none']);

@@ -266,7 +266,7 @@ t.test('snapshots that block for longer than an election timeout cause no electi
   await cluster.write(500);
   t.equal(leader.core.term, term);
   t.equal(leader.core.role, 'leader');
-  t.ok(taken()[0] === 0 && taken()[1]! > 1 && taken()[2]! > 0, `only followers go on: ${taken().join()}`);
+  t.ok(taken()[0] === 0 && taken()[1]! > 1 && taken()[2]! > 0, `only followers continue: ${taken().join()}`);
 });
 
 t.test('all nodes take snapshots that are quick', async (t) => {

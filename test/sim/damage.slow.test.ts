@@ -125,7 +125,7 @@ for (const nodes of [1, 3]) {
       );
       node.run(() => node.raft!.snapshot());
       await cluster.simulation.run(500);
-      t.equal(node.raft!.status().snapshotIndex, node.core.lastIndex, 'snapshots go on');
+      t.equal(node.raft!.status().snapshotIndex, node.core.lastIndex, 'snapshots continue');
     }
     t.match(await cluster.lostInBackup(), { length: 1, 0: /key 0007/ });
     t.match(cluster.leader.raft!.metrics().integrity, { damagedPages: 1, lostPages: 1 });

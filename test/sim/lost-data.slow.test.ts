@@ -135,7 +135,7 @@ for (const options of [{}, { priority: 3 }, { key: 'k' }, { group: 'g' }])
     await cluster.healed();
   });
 
-t.test('a lost page of jobs is discarded, and their queue goes on', async (t) => {
+t.test('a lost page of jobs is discarded, and their queue continues', async (t) => {
   const cluster = new DamagedCluster(1);
   const { client } = cluster;
   for (const name of ['bad', 'good'])

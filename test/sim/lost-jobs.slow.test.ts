@@ -61,7 +61,7 @@ for (const [nodes, options] of [
   });
 
 t.test(
-  'a worker that runs into a lost job goes on, and so does a promotion of all delayed jobs',
+  'a worker that runs into a lost job continues, and so does a promotion of all delayed jobs',
   async (t) => {
     const cluster = new DamagedCluster(3);
     const queue = cluster.client.queue('q');

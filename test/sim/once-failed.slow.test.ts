@@ -47,7 +47,7 @@ for (const seed of [941300000, 941400006])
   });
 
 const coreRuns = [
-  { seed: 7300617, wrong: 'a rejection overtaken by acks evicted a voter for good' },
+  { seed: 7300617, wrong: 'a rejection overtaken by acks evicted a voter permanently' },
   { seed: 912000118, wrong: 'no node campaigned that the joint configuration of the others still needed' },
 ];
 

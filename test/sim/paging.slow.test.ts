@@ -196,7 +196,7 @@ t.test('a follower loses nothing and keeps no stray file, at whichever call a tr
   t.ok(named.length > 0 && pageBytesOf(away) < fileBytes + 512 * named.length, `${pageBytesOf(away)} bytes`);
 });
 
-t.test('space comes back by itself, and a full disk refuses growth and can be emptied', async (t) => {
+t.test('space comes back automatically, and a full disk refuses growth and can be emptied', async (t) => {
   const cluster = new PagedCluster(1, { options: { minFreeBytes: 400_000 } });
   await cluster.put(200);
   const node = cluster.leader;

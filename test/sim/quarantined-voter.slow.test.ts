@@ -70,7 +70,7 @@ t.test('a change of members that needs the vote of a node in quarantine is refus
   await simulation.run(150);
   t.equal(await change(simulation, leader, [1, 3]), 'WOULD_LOSE_QUORUM');
   t.strictSame(leader.raft!.core.config.outgoing, []);
-  t.equal(await change(simulation, leader, [1, 2]), 'done', 'what does without its vote goes on');
+  t.equal(await change(simulation, leader, [1, 2]), 'done', 'what does without its vote continues');
 });
 
 // Its progress table is new: it says nothing of the loss before that has been reported to it.

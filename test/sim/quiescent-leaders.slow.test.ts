@@ -8,7 +8,7 @@ import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-clust
 const REST_MS = 20_000;
 
 /** What a client may ask of a node that needs its leader for it, or tells who leads. */
-const questions: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
+const queries: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   push: (client) => client.stack('s').push('v'),
   read: (client) => client.stack('s').size(),
   status: (client) => client.status(),
@@ -26,7 +26,7 @@ async function atRest(seed: number): Promise<{ simulation: SimulatedCluster; lea
 }
 
 t.test('if a quiescent leader has frozen, any request to another node starts an election', async (t) => {
-  for (const [name, ask] of Object.entries(questions)) {
+  for (const [name, ask] of Object.entries(queries)) {
     for (let seed = 1; seed <= 4; seed++) {
       const { simulation, leader: first } = await atRest(seed);
       first.pause();

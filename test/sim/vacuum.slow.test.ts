@@ -54,7 +54,7 @@ for (const [cache, seed] of [
   ['a small cache', 500_000_002],
   ['all data in memory', 1],
 ] as const)
-  t.test(`with ${cache}, deleted data is gone for good, although clients write meanwhile`, async (t) => {
+  t.test(`with ${cache}, deleted data is gone permanently, although clients write meanwhile`, async (t) => {
     const cluster = new PagedCluster(3, { seed });
     const { nodes } = cluster.simulation;
     await leaveSecrets(cluster);

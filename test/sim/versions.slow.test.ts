@@ -35,7 +35,7 @@ t.test('a rolling upgrade through two versions, node by node, under load', async
       const before = pushed;
       await upgrade(simulation, id, versions);
       await simulation.run(1500);
-      t.ok(pushed > before, `pushes go on with node ${id} upgraded: ${before} → ${pushed}`);
+      t.ok(pushed > before, `pushes continue with node ${id} upgraded: ${before} → ${pushed}`);
     }
   }
   running = false;

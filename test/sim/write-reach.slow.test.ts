@@ -81,7 +81,7 @@ t.test('a leader stays, and answers reads, if no other node reaches more nodes',
   }
 });
 
-t.test('a node of higher priority gets the leadership only when it reaches enough nodes', async (t) => {
+t.test('a node of higher priority gets the leadership only when it reaches a quorum', async (t) => {
   const simulation = await led({});
   // Simulated nodes have no priorities.
   const { factsOf } = PeerRegistry.prototype;

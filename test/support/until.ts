@@ -27,7 +27,7 @@ export async function until<T>(
       const text = typeof what === 'string' ? what : what();
       throw new Error(`waited ${patienceMs} ms in vain for: ${text}`);
     }
-    // A question to other processes takes the processor from them, and so delays what it waits for.
+    // A query to other processes takes the processor from them, and so delays what it waits for.
     const pauseMs = 4 * (performance.now() - askedMs);
     const growth = 1 + 4 * Math.min((askedMs - sinceMs) / LONG_WAIT_MS, 1);
     await pause(Math.min(growth * MIN_PAUSE_MS + pauseMs, growth * MAX_PAUSE_MS));

@@ -31,6 +31,7 @@ const FILES: Record<string, [code: string, rule?: string][]> = {
     ["export const parsed = JSON.parse('1');", 'no-unsafe-assignment'],
     ['export const known = (a: object) => (a ? 1 : 2);', 'no-unnecessary-condition'],
     ['export const same = (a: unknown) => a == 1;', 'eqeqeq'],
+    ['export const mendLog = 1;', 'words'],
   ],
   'lib/transport/sockets.ts': [["export { connect } from 'node:net';"]],
   'lib/core/impure.ts': [
@@ -45,6 +46,7 @@ const FILES: Record<string, [code: string, rule?: string][]> = {
     ['t.notMatch({}, { errors: [/full/] });', 'array-patterns'],
     ['t.match({}, { errors: [/full/] });'],
     ['Promise.resolve();'],
+    ["t.pass('writes go on');", 'words'],
     ['export const one = (a: Uint8Array) => a.slice(1);'],
     ['export const two = (a: Buffer) => a.slice(1);', 'no-deprecated'],
   ],

@@ -82,7 +82,7 @@ t.test('npm pack builds, unless it is to ignore scripts', async (t) => {
   t.equal(readFileSync(command(directory), 'utf8'), 'bin,lib');
 });
 
-t.test('without development tools, an install goes on, but no package is made', async (t) => {
+t.test('without development tools, an install continues, but no package is made', async (t) => {
   for (const lacking of ['node_modules', 'node_modules/@types']) {
     // What is in dist/ may be from other sources.
     const directory = checkout(t);

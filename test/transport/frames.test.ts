@@ -130,7 +130,7 @@ t.test('a peer that reads nothing is disconnected, and a slow one is not', async
   }
   await one.events.until(() => one.events.of('down').length > 0);
   t.match(one.events.of('down'), [{ peer: 2, lane: Lane.data }]);
-  await until('it is dialled anew', () => welcomed > before);
+  await until('it is dialled again', () => welcomed > before);
   t.equal(one.events.of('down').length, 1, 'the lane that had nothing to send is still up');
 });
 

@@ -152,7 +152,7 @@ t.test('who brings a lot is read on in the next turn of the event loop', async (
   if (process.platform !== 'win32') t.ok(most <= 4 * readBuffer.length, `${most} bytes in one turn`);
 });
 
-t.test('a socket goes on as long as it does not fill the buffer', (t) => {
+t.test('a socket continues as long as it does not fill the buffer', (t) => {
   const calls: string[] = [];
   const socket = { pause: () => void calls.push('pause'), resume: () => void calls.push('resume') };
   const turn = new ReadTurn(socket as unknown as Socket);

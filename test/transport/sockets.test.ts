@@ -54,12 +54,12 @@ t.test('only a client can close its half of a connection and still get answers',
     let read = '';
     const socket = dial(kind, { host, port: (server.address() as AddressInfo).port });
     socket.on('data', (bytes) => (read += bytes.toString()));
-    socket.end('question');
+    socket.end('query');
     const [accepted] = (await once(server, 'connection')) as [Socket];
     accepted.on('error', () => {});
     accepted.resume();
     await once(accepted, 'end');
-    // A turn later Node has ended the other half, if it does that by itself.
+    // A turn later Node has ended the other half, if it does that automatically.
     setImmediate(() => accepted.end('answer'));
     await once(socket, 'close');
     t.equal(read, answered, kind);

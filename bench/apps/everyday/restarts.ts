@@ -56,7 +56,7 @@ export async function rollingRestart(checkout: Checkout, directory: string, scal
     await using client = await checkout.connect(cluster.addresses);
     const queue = client.queue<Buffer>('bench');
     const stop = new AbortController();
-    const jobs = { pushed: 0, handled: 0, longestMs: 0, countsFromMs: Infinity, goOn: true };
+    const jobs = { pushed: 0, handled: 0, longestMs: 0, countsFromMs: Infinity, isRunning: true };
     const working = queue.work(
       ({ value }) => {
         const dueMs = value.readDoubleLE(0);
@@ -72,7 +72,7 @@ export async function rollingRestart(checkout: Checkout, directory: string, scal
       void queue.push(value);
     };
     const pushing = (async () => {
-      while (jobs.goOn) await paced(JOBS_PER_S * scale, 0.25, push);
+      while (jobs.isRunning) await paced(JOBS_PER_S * scale, 0.25, push);
     })();
     await delay(2 * BETWEEN_MS * scale);
     const leader = await cluster.leader();
@@ -82,7 +82,7 @@ export async function rollingRestart(checkout: Checkout, directory: string, scal
       await node.start();
       await delay(BETWEEN_MS * scale);
     }
-    jobs.goOn = false;
+    jobs.isRunning = false;
     await pushing;
     await until(() => jobs.handled >= jobs.pushed || undefined, DRAIN_TIMEOUT_MS, 'jobs were lost');
     stop.abort();

@@ -1,4 +1,4 @@
-/** One replica of a program with an embedded node. It carries out the calls of its parent process. */
+/** One replica of a program with an embedded node. It executes the calls of its parent process. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { BroadcastChannel } from 'node:worker_threads';
 import { Client, RaftNode } from '../../../lib/index.ts';
@@ -36,7 +36,7 @@ const calls = {
     const queue = client.queue('bench');
     const stop = new AbortController();
     const beganMs = performance.now();
-    const jobs = { pushed: 0, handled: 0, goOn: inFlight > 0 };
+    const jobs = { pushed: 0, handled: 0, isRunning: inFlight > 0 };
     const push = (): void => {
       jobs.pushed++;
       void queue.push(VALUE);
@@ -44,13 +44,13 @@ const calls = {
     const handle = (): void => {
       jobs.handled++;
       if (computeMs > 0) for (const endMs = performance.now() + computeMs; performance.now() < endMs;);
-      if (jobs.goOn) push();
+      if (jobs.isRunning) push();
     };
     const working = queue.work(handle, { concurrency: inFlight || PACED_SLOTS, signal: stop.signal });
     for (let i = 0; i < inFlight; i++) push();
     await Promise.all([paced(ratePerS, seconds, push), delay(seconds * 1000)]);
     const perS = (jobs.handled * 1000) / (performance.now() - beganMs);
-    jobs.goOn = false;
+    jobs.isRunning = false;
     await until(() => jobs.handled === jobs.pushed || undefined, 60_000, 'jobs were lost or repeated');
     stop.abort();
     await working;

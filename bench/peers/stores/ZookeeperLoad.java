@@ -20,7 +20,7 @@ import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.Stat;
 
 public final class ZookeeperLoad {
-  // Nothing is ever deleted from ZooKeeper by itself, and all of it is in memory: so the writes go round znodes made
+  // Nothing is ever deleted from ZooKeeper automatically, and all of it is in memory: so the writes go round znodes made
   // beforehand. With many more of them its snapshots grow, which would only make it slower.
   private static final int ZNODES = 1000;
   private static final String ROOT = "/bench";

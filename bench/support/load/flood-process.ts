@@ -1,6 +1,6 @@
 /**
  * A process whose connections push without a limit: each writes as long as its socket accepts data, and waits for no
- * answer. It ends when its parent stops it, or by itself after the given time.
+ * answer. It ends when its parent stops it, or after the given time.
  *
  * The stack is dropped after every thousand values, because a growing state would hide how much memory the backlog
  * uses.

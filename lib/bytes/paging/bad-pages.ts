@@ -60,7 +60,7 @@ const gonePositions = new WeakMap<PageFile, Set<number>>();
  * Once true, the result stays true after a rewind, or the entries that have given up the record would fail in
  * the replay.
  */
-export function isGoneForGood({ file, isCorrupt, missing, position }: BadPage): boolean {
+export function isPermanentlyLost({ file, isCorrupt, missing, position }: BadPage): boolean {
   if (file.number === 0) return true;
   if (isCorrupt && missing?.isLost === true)
     gonePositions.set(file, (gonePositions.get(file) ?? new Set<number>()).add(position));

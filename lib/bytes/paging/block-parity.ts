@@ -286,7 +286,7 @@ function correctBlock(memory: Uint8Array, bytes: number): void {
   };
   if (bad.length > MAX_BAD_CELLS) return;
   let left = bad;
-  for (const mend of [isWhole, isOneWord, isOneBit, isWhole]) left = left.filter((cell) => !mend(cell));
+  for (const method of [isWhole, isOneWord, isOneBit, isWhole]) left = left.filter((cell) => !method(cell));
 }
 
 interface Change {

@@ -64,9 +64,9 @@ export interface PageDevice {
   state(wait: boolean): JobState;
   /**
    * Waits for bytes that have been written. They are valid until the next read, and fewer if they cannot be read.
-   * `insists`: a read that fails is repeated for a moment, if the device can wait.
+   * `mayRetry`: a read that fails is repeated for a moment, if the device can wait.
    */
-  read(file: number, position: number, length: number, insists?: boolean): Uint8Array;
+  read(file: number, position: number, length: number, mayRetry?: boolean): Uint8Array;
   /** Like `read`, for the second copies of the record at `position`. They follow each other, and have not been verified. */
   readCopies(file: number, position: number): Uint8Array;
   /** Returns null if the file is long enough for this range, or if the disk does not say. */

@@ -241,7 +241,7 @@ export class PageFiles {
   }
 
   /** Returns the slab of `bytes` at `address`, valid until the next call; null if it is damaged beyond correction. Throws if the disk fails. */
-  read(address: Address, bytes: number, insists = false): Uint8Array | null {
+  read(address: Address, bytes: number, mayRetry = false): Uint8Array | null {
     const file = this.fileOf(address);
     const position = positionOf(address);
     const length = RECORD_HEADER_BYTES + bytes;
@@ -261,7 +261,7 @@ export class PageFiles {
     const copy = this.corrector.copyAt(file, position, bytes);
     // Read the record again, alone: the bad sector may have been elsewhere in the larger read, or the fault
     // may have been transient.
-    record = this.device.read(file.number, position, length, insists && copy === null);
+    record = this.device.read(file.number, position, length, mayRetry && copy === null);
     this.wasReadWhole = record.length === length;
     if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
     if (copy !== null) {

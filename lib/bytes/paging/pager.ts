@@ -472,8 +472,8 @@ export class Pager {
     const isChanging = this.isChanging && !this.#replaced.has(pool);
     let page: BadPage;
     try {
-      const insists = isChanging && (known?.missing ?? known?.absence ?? null) === null;
-      const bytes = this.#files!.read(address, pool.bytes(slab), insists);
+      const mayRetry = isChanging && (known?.missing ?? known?.absence ?? null) === null;
+      const bytes = this.#files!.read(address, pool.bytes(slab), mayRetry);
       if (bytes !== null) {
         this.bad.forget(address, pool);
         return bytes;

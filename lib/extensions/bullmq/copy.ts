@@ -82,10 +82,10 @@ export const copy: DataCopy = {
   async remove(client, name, { source, name: original, onNote }) {
     answerOf(await client.command(call('pause', name, true)));
     let stuck: string | undefined;
-    for (let goesOn = true; goesOn;) {
+    for (let continues = true; continues;) {
       const answer = answerOf(await client.command(call('evictJobs', name)));
       const [awaited, hasMore] = answer as ReturnType<Commands['evictJobs']>;
-      goesOn = hasMore;
+      continues = hasMore;
       stuck ??= partOf(source).look(original, (store, queue) =>
         awaited.find(([id, parentKey]) => store.job(queue, id)?.parentKey !== parentKey),
       )?.[1];

@@ -148,14 +148,14 @@ function capture(stash: Stash, command: string, name: string): Capture {
       });
       const cursor = (answer as { after?: string | null } | undefined)?.after ?? undefined;
       cursors.set(inputs[1], cursor);
-      const goesOn =
+      const continues =
         answer === 'more' || (command === 'evictJobs' && (answer as Elements | undefined)?.[1] === true);
-      if (!goesOn && cursor === undefined && command !== 'drain') return null;
+      if (!continues && cursor === undefined && command !== 'drain') return null;
       return ([, next, fields]) => {
         const others = fields as Elements;
         if (next !== command || others[0] !== name) return false;
         const after = cursorOf(command, others);
-        if (goesOn || after !== undefined) return goesOn || after === cursors.get(others[1]);
+        if (continues || after !== undefined) return continues || after === cursors.get(others[1]);
         if (command !== 'drain') return false;
         // One drain begins each list once. When a list begins again, all that follows belongs to another drain.
         if (cursors.has(others[1])) for (const list of LISTS) cursors.set(list, undefined);

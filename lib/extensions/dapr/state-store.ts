@@ -31,7 +31,7 @@ const EVENTUAL = 1;
 const MAX_ANSWER_BYTES = 4 << 20;
 /** More than the ETag, expiry time and framing of an item take, and more than `NO_ROOM` does. */
 const ITEM_BYTES = 96;
-const NO_ROOM = 'TOO_LARGE: bulk answers have at most 4 MiB: read this key by itself';
+const NO_ROOM = 'TOO_LARGE: bulk answers have at most 4 MiB: read this key separately';
 
 type BulkItem = { readonly key: string; readonly error?: string } & Entry;
 

@@ -485,7 +485,8 @@ export function rejoinKey(id: string): string {
 }
 
 export const WAKE_KEY = 'wake';
-export const MEND_KEY = 'mend';
+/** The job key of the task that repairs runs. That task is stored as 'mend'. */
+export const REPAIR_KEY = 'mend';
 
 /** The name that a schedule has in the queue, and so the key of its jobs. */
 export const SCHEDULES = 'schedule/';

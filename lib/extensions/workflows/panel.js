@@ -206,8 +206,8 @@ function openRun(place, id) {
   const retry = () => act(() => post('retry').then(() => `The run ${id} was retried.`));
   const decision = (/** @type {keyof typeof DECISIONS} */ part) => {
     const { verb, warning, action, done } = DECISIONS[part];
-    const question = { title: `${verb} the run ${id}`, warning, action, done: `The run ${id} ${done}.` };
-    return confirmedButton(`${verb} the run …`, question, () => post(part));
+    const confirmation = { title: `${verb} the run ${id}`, warning, action, done: `The run ${id} ${done}.` };
+    return confirmedButton(`${verb} the run …`, confirmation, () => post(part));
   };
 
   const runView = (/** @type {ShownRun} */ found) => {

@@ -269,9 +269,9 @@ function readOrReport<T>(problems: LogDamage[], file: string, read: () => T): T 
 }
 
 /** Reports damage that a start repairs, because a file and its parity can each rebuild the other. */
-function harmlessDamageOf(disk: Disk, path: string, isMended: boolean): LogDamage[] {
+function harmlessDamageOf(disk: Disk, path: string, isRebuilt: boolean): LogDamage[] {
   const files = [
-    ...(isMended ? [path] : []),
+    ...(isRebuilt ? [path] : []),
     ...(hasDamagedParity(disk, path) ? [path + PARITY_SUFFIX] : []),
   ];
   return files.map((file) => ({ file, offset: 0, reason: REPAIRABLE }));

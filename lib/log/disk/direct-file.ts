@@ -7,7 +7,7 @@ import { diskErrorCode } from './disk-error.ts';
 const PAGE_BYTES = 4096;
 const STAGE_BYTES = 1 << 20;
 /** How long a write retries reading a page that the disk fails to deliver. */
-export const INSIST_MS = 10_000;
+export const MAX_RETRY_MS = 10_000;
 const RETRY_MS = 100;
 
 /** The buffer through which all direct files of a thread are written and read; it begins at a page boundary. */
@@ -134,7 +134,7 @@ function readPage(fd: number, stage: Buffer, from: number): number {
     } catch (error) {
       // A disk may take seconds to give up on a bad sector.
       waitedMs += performance.now() - startMs;
-      if (diskErrorCode(error) !== 'EIO' || waitedMs >= INSIST_MS) throw error;
+      if (diskErrorCode(error) !== 'EIO' || waitedMs >= MAX_RETRY_MS) throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
     }
   }

@@ -2,7 +2,7 @@ import fs from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { refillReserve, withReserve } from './descriptor-reserve.ts';
-import { DirectFile, DirectStage, INSIST_MS } from './direct-file.ts';
+import { DirectFile, DirectStage, MAX_RETRY_MS } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
@@ -181,8 +181,8 @@ export class NodeDisk implements Disk {
     this.onUnsynced(path, answer);
   }
 
-  #open(path: string, flags: string | number, insists: boolean, mode?: number): number {
-    const fd = this.#repeat(path, () => this.#whenItOpens(() => fs.openSync(path, flags, mode), insists));
+  #open(path: string, flags: string | number, mayRetry: boolean, mode?: number): number {
+    const fd = this.#repeat(path, () => this.#whenItOpens(() => fs.openSync(path, flags, mode), mayRetry));
     this.#files.set(fd, { path, direct: null, fallback: null, durableBytes: null, writtenBytes: 0 });
     return fd;
   }
@@ -218,18 +218,18 @@ export class NodeDisk implements Disk {
 
   /**
    * Retries when no file descriptor is free, not even in the reserve. Sockets use descriptors too, and other
-   * code in the process opens some, so the shortage is not the disk's fault. With `insists`, it also retries
+   * code in the process opens some, so the shortage is not the disk's fault. With `mayRetry`, it also retries
    * after EIO, because a write depends on the file, and a failed write stops the node. A reader has other
    * sources, and must not hold up the writes.
    */
-  #whenItOpens<T>(open: () => T, insists: boolean): T {
+  #whenItOpens<T>(open: () => T, mayRetry: boolean): T {
     for (let waitedMs = 0; ; waitedMs += FILES_INTERVAL_MS) {
       const startMs = performance.now();
       try {
         return withReserve(open);
       } catch (error) {
         waitedMs += performance.now() - startMs;
-        const mayPass = insists && diskErrorCode(error) === 'EIO' && waitedMs < INSIST_MS;
+        const mayPass = mayRetry && diskErrorCode(error) === 'EIO' && waitedMs < MAX_RETRY_MS;
         if (!this.patient || !(mayPass || isOutOfFiles(error)) || waitedMs >= FILES_TIMEOUT_MS) throw error;
       }
       Atomics.wait(sleeper, 0, 0, FILES_INTERVAL_MS);

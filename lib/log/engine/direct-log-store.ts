@@ -5,7 +5,7 @@ import type { Disk, DiskSpace } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import { FileCheck } from './file-check.ts';
 import type { LogEngine } from './log-engine.ts';
-import type { LogMender } from './log-mender.ts';
+import type { LogRebuilder } from './log-rebuilder.ts';
 import { type OnResult, LogScheduler, type LogStep } from './log-scheduler.ts';
 import { Scrubber } from './scrubber.ts';
 import {
@@ -19,7 +19,7 @@ import {
   type LogStats,
   type LogStore,
   type LogWrite,
-  type MendingProgress,
+  type RebuildProgress,
   type Recovery,
 } from '../log-store.ts';
 import { fetchUnread } from '../repair/fetch-unread.ts';
@@ -80,7 +80,7 @@ export class DirectLogStore implements LogStore {
   #scheduled = false;
   #closed = false;
   readonly #engine: LogEngine;
-  readonly #mender: LogMender;
+  readonly #rebuilder: LogRebuilder;
 
   /** Recovers the directory synchronously; throws the disk's errors. */
   constructor(options: DirectLogOptions) {
@@ -96,7 +96,7 @@ export class DirectLogStore implements LogStore {
     );
     this.recovery = opened.recovery;
     this.#engine = opened.engine;
-    this.#mender = opened.mender;
+    this.#rebuilder = opened.rebuilder;
     const snapshotDirectory = `${path}/${SNAPSHOT_DIRECTORY}`;
     this.#files = new SnapshotFiles(disk, snapshotDirectory, owner, opened.latest);
     this.snapshots = new RemoteSnapshots(
@@ -165,7 +165,7 @@ export class DirectLogStore implements LogStore {
   }
 
   setQuarantine(reason: string | null): Promise<void> {
-    this.#mender.release();
+    this.#rebuilder.release();
     return this.#request<undefined>((answer) => this.#scheduler.setQuarantine(reason, answer));
   }
 
@@ -181,16 +181,16 @@ export class DirectLogStore implements LogStore {
   }
 
   offer(range: EntryRange): Promise<EntriesOffer> {
-    return this.#request((answer) => this.#scheduler.repair(() => this.#mender.offer(range), answer));
+    return this.#request((answer) => this.#scheduler.repair(() => this.#rebuilder.offer(range), answer));
   }
 
-  mend(help: LogHelp): Promise<MendingProgress> {
-    const mend = (): MendingProgress => {
-      const progress = this.#mender.mend(help);
+  rebuild(help: LogHelp): Promise<RebuildProgress> {
+    const rebuild = (): RebuildProgress => {
+      const progress = this.#rebuilder.rebuild(help);
       this.recovery = progress.recovery ?? this.recovery;
       return progress;
     };
-    return this.#request((answer) => this.#scheduler.repair(mend, answer));
+    return this.#request((answer) => this.#scheduler.repair(rebuild, answer));
   }
 
   /** Checks the free space on the disk and reports it to `onSpace`, or a failure to `onFailure`. */

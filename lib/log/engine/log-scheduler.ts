@@ -101,7 +101,7 @@ export class LogScheduler {
     this.#queue.push({ kind: 'quarantine', reason, answer });
   }
 
-  /** Queues a call of the `LogMender` or the `FileCheck`. An error that it throws ends the log. */
+  /** Queues a call of the `LogRebuilder` or the `FileCheck`. An error that it throws ends the log. */
   repair<Result>(call: () => Result, answer: OnResult<Result>): void {
     this.#queue.push({ kind: 'repair', run: () => answer(call()), answer });
   }

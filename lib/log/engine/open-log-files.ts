@@ -15,7 +15,7 @@ import type { RecoveredSnapshots } from '../snapshots/snapshot-files.ts';
 import { type DirectorySurvey, lastMissingPageOf, surveyDirectory } from './directory-survey.ts';
 import { damageIn, type DirectoryVerdict, type FoundLog, verdictOn } from './directory-verdict.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
-import { LogMender } from './log-mender.ts';
+import { LogRebuilder } from './log-rebuilder.ts';
 
 export interface OpenOptions extends EngineOptions {
   /** The other nodes that this one began with, or has met. Absent if they are not known. */
@@ -24,7 +24,7 @@ export interface OpenOptions extends EngineOptions {
 
 export interface OpenedLogFiles {
   readonly engine: LogEngine;
-  readonly mender: LogMender;
+  readonly rebuilder: LogRebuilder;
   readonly recovery: Recovery;
   readonly latest: StoredSnapshot | null;
 }
@@ -190,7 +190,7 @@ function recoveryOf({ log, survey, verdict }: Opening): Recovery {
     ...(doubt !== null && engine.quarantine === LOSS_OF_PEERS && { lacksOnlyPeers: true }),
     ...(isUnread && { isUnread }),
     ...(repaired !== undefined && { repaired: [repaired] }),
-    ...(corrected.length > 0 && { mended: corrected }),
+    ...(corrected.length > 0 && { corrections: corrected }),
     ...(verdict.doubtfulPages === 'keep' && doubtfulPages.length > 0 && { doubtfulPages }),
     ...(shortPages && { shortPages }),
     ...(isOutdated && { isOutdated }),
@@ -201,8 +201,8 @@ function recoveryOf({ log, survey, verdict }: Opening): Recovery {
   };
 }
 
-/** Creates the `LogMender`, and repairs the log at once if that needs no peer. Returns the report after that. */
-function beginRepair(opening: Opening, found: Recovery): Pick<OpenedLogFiles, 'mender' | 'recovery'> {
+/** Creates the `LogRebuilder`, and repairs the log at once if that needs no peer. Returns the report after that. */
+function beginRepair(opening: Opening, found: Recovery): Pick<OpenedLogFiles, 'rebuilder' | 'recovery'> {
   const { disk, log, options, survey, verdict } = opening;
   const { corrected, engine, remains } = log;
   const { path, snapshots, votes } = survey;
@@ -213,19 +213,19 @@ function beginRepair(opening: Opening, found: Recovery): Pick<OpenedLogFiles, 'm
     ...describe(engine, repaired, latest),
     damage: null,
     doubt: doubtIn(votes, `${path}/${VOTE_FILE}`),
-    mended: [...corrected, verdict.damage!],
+    corrections: [...corrected, verdict.damage!],
   });
   const isRepairable = verdict.log === 'repair alone' || verdict.log === 'repair with peers';
-  const mender = new LogMender(
+  const rebuilder = new LogRebuilder(
     { ...options, disk, directory: `${path}/${LOG_DIRECTORY}`, engine, base, describe: describeRepaired },
     isRepairable || verdict.log === 'offer remains' ? remains : null,
   );
-  if (!isRepairable) return { mender, recovery: found };
+  if (!isRepairable) return { rebuilder, recovery: found };
   const ending = remains!.ending!;
-  const { recovery, refusal } = mender.mend(verdict.log === 'repair alone' ? { end: ending } : {});
+  const { recovery, refusal } = rebuilder.rebuild(verdict.log === 'repair alone' ? { end: ending } : {});
   // After an earlier loss, this log is not all that the node has acknowledged.
   const peersCanRepair = refusal === null && engine.quarantine === null;
-  return { mender, recovery: recovery ?? { ...found, ...(peersCanRepair && { ending }) } };
+  return { rebuilder, recovery: recovery ?? { ...found, ...(peersCanRepair && { ending }) } };
 }
 
 /** Removes snapshots that cannot be read. They are not needed: the log reaches back far enough. */

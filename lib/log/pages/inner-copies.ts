@@ -143,7 +143,7 @@ export class InnerCopies {
   }
 
   /** Puts the copies that `load` has found in their places in `piece`, which begins at `start` of the page file. */
-  mend(piece: Uint8Array, start: number): void {
+  repair(piece: Uint8Array, start: number): void {
     const disk = this.#disk;
     for (const [position, [offset]] of this.#index.offsets) {
       const at = position - start;

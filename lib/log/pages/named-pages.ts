@@ -221,7 +221,7 @@ export class PageStreamReader {
     if (place === null) return into.subarray(0, 0);
     const { file, position } = place;
     if (this.damagedSlots.includes(file.slot))
-      return this.#readMended(file, position, into.subarray(0, file.bytes - position));
+      return this.#readRepaired(file, position, into.subarray(0, file.bytes - position));
     if (this.#reader?.file !== file || this.#reader.position > position) {
       this.close();
       this.#reader = new PageFileReader(this.#disk, this.#dataPath, file);
@@ -239,13 +239,13 @@ export class PageStreamReader {
    * Reads a damaged file, and substitutes the second copies for their records, because the file of copies is
    * not sent.
    */
-  #readMended(file: NamedPageFile, position: number, into: Uint8Array): Uint8Array {
+  #readRepaired(file: NamedPageFile, position: number, into: Uint8Array): Uint8Array {
     const path = pageFilePath(this.#dataPath, file.number);
     if (this.#copies?.file !== file) {
       this.#copies = new InnerCopies(this.#disk, path, file);
       Array.from(this.#copies.load());
     }
-    this.#copies.mend(readDamaged(this.#disk, path, position, into), position);
+    this.#copies.repair(readDamaged(this.#disk, path, position, into), position);
     return into;
   }
 }

@@ -1,7 +1,7 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readAt, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
-import { MendedFile } from './mended-file.ts';
+import { RebuiltFile } from './rebuilt-file.ts';
 import { PARITY_SUFFIX, removeParity, renewParity, writeParity } from './parity-file.ts';
 
 const MAX_BYTES = 8 << 20;
@@ -34,7 +34,7 @@ export function writeCheckedFile(disk: Disk, directory: string, name: string, co
  * damaged bytes.
  */
 export function readCheckedFile(disk: Disk, path: string): Uint8Array {
-  const bytes = readIfWhole(disk, path) ?? mend(disk, path)?.bytes;
+  const bytes = readIfWhole(disk, path) ?? rebuildFromParity(disk, path)?.bytes;
   return bytes ?? readSmallFile(disk, path, MAX_BYTES);
 }
 
@@ -45,13 +45,13 @@ export function repairCheckedFile(
 ): { isRepaired: boolean; parityFault: string | null } {
   if (!disk.exists(path)) return { isRepaired: false, parityFault: null };
   const isWhole = readIfWhole(disk, path) !== null;
-  const isRepaired = !isWhole && mend(disk, path)?.file.save() === true;
+  const isRepaired = !isWhole && rebuildFromParity(disk, path)?.file.save() === true;
   return { isRepaired, parityFault: isWhole || isRepaired ? renewParity(disk, path) : null };
 }
 
 /** Whether the file can be read only with the help of its parity. */
 export function needsParity(disk: Disk, path: string): boolean {
-  return disk.exists(path) && readIfWhole(disk, path) === null && mend(disk, path) !== null;
+  return disk.exists(path) && readIfWhole(disk, path) === null && rebuildFromParity(disk, path) !== null;
 }
 
 /** Throws the disk's error if the file has parity that cannot be read. Such parity may still repair the file later. */
@@ -69,10 +69,10 @@ function readIfWhole(disk: Disk, path: string): Uint8Array | null {
   }
 }
 
-function mend(disk: Disk, path: string): { file: MendedFile; bytes: Uint8Array } | null {
+function rebuildFromParity(disk: Disk, path: string): { file: RebuiltFile; bytes: Uint8Array } | null {
   return withFile(disk, disk.open(path, 'read'), (fd) => {
     if (disk.size(fd) > MAX_BYTES) return null;
-    const file = MendedFile.of(disk, path, fd);
+    const file = RebuiltFile.of(disk, path, fd);
     if (file === null) return null;
     const bytes = new Uint8Array(file.fileBytes);
     file.read(fd, bytes, 0);

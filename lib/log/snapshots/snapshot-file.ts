@@ -9,7 +9,7 @@ import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readAt, readFully, withFile, writeFully } from '../disk/disk.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import { decodePageList, encodePageList, pageBytesOf, PageStreamReader } from '../pages/named-pages.ts';
-import { MendedFile } from '../parity/mended-file.ts';
+import { RebuiltFile } from '../parity/rebuilt-file.ts';
 import {
   CHUNK_BYTES,
   CHUNK_HEADER_BYTES,
@@ -51,20 +51,20 @@ export class SnapshotFileReader {
   #chunkNumber = -1;
   readonly #pages: PageStreamReader;
   readonly #streamBytes: number;
-  #mended: MendedFile | null;
-  #mayMend = false;
+  #rebuiltFile: RebuiltFile | null;
+  #mayRebuild = false;
 
   /** Opens a snapshot of a data directory. Where the file turns out to be damaged, its parity stands in. */
   static withParity(disk: Disk, path: string): SnapshotFileReader {
     try {
       const reader = new SnapshotFileReader(disk, path);
-      reader.#mayMend = true;
+      reader.#mayRebuild = true;
       return reader;
     } catch (error) {
       if (!isDamage(error)) throw error;
-      const mended = withFile(disk, disk.open(path, 'read'), (fd) => mend(disk, path, fd));
-      if (mended === null) throw error;
-      return new SnapshotFileReader(disk, path, false, null, mended);
+      const rebuiltFile = withFile(disk, disk.open(path, 'read'), (fd) => rebuildFromParity(disk, path, fd));
+      if (rebuiltFile === null) throw error;
+      return new SnapshotFileReader(disk, path, false, null, rebuiltFile);
     }
   }
 
@@ -77,15 +77,16 @@ export class SnapshotFileReader {
     path: string,
     bypassCache = false,
     part: FilePart | null = null,
-    mended: MendedFile | null = null,
+    rebuiltFile: RebuiltFile | null = null,
   ) {
-    this.#mended = mended;
+    this.#rebuiltFile = rebuiltFile;
     this.#disk = disk;
     this.#start = part?.start ?? 0;
     this.path = path;
     this.#fd = bypassCache ? disk.openDirect(path, 'read') : disk.open(path, 'read');
     try {
-      this.fileBytes = part === null ? (mended?.fileBytes ?? disk.size(this.#fd)) : part.end - part.start;
+      this.fileBytes =
+        part === null ? (rebuiltFile?.fileBytes ?? disk.size(this.#fd)) : part.end - part.start;
       const first = this.#bytes(0, SNAPSHOT_HEADER_BYTES);
       const headerBytes = snapshotHeaderBytes(first);
       const header = decodeSnapshotHeader(headerBytes === 0 ? first : this.#bytes(0, headerBytes));
@@ -118,8 +119,8 @@ export class SnapshotFileReader {
   }
 
   /** Null unless the parity has been needed. */
-  get mended(): MendedFile | null {
-    return this.#mended;
+  get rebuiltFile(): RebuiltFile | null {
+    return this.#rebuiltFile;
   }
 
   /** Lets `read` pass on these page files as they are. */
@@ -168,9 +169,9 @@ export class SnapshotFileReader {
     try {
       return this.#readChunk(number);
     } catch (error) {
-      if (!this.#mayMend || !isDamage(error)) throw error;
-      this.#mayMend = false;
-      this.#mended = mend(this.#disk, this.path, this.#fd);
+      if (!this.#mayRebuild || !isDamage(error)) throw error;
+      this.#mayRebuild = false;
+      this.#rebuiltFile = rebuildFromParity(this.#disk, this.path, this.#fd);
       return this.#readChunk(number);
     }
   }
@@ -203,9 +204,9 @@ export class SnapshotFileReader {
   }
 
   #fill(into: Uint8Array, position: number): number {
-    if (this.#mended === null)
+    if (this.#rebuiltFile === null)
       return readFully(this.#disk, this.#fd, into, 0, into.length, this.#start + position);
-    this.#mended.read(this.#fd, into, position);
+    this.#rebuiltFile.read(this.#fd, into, position);
     return into.length;
   }
 }
@@ -259,16 +260,16 @@ export class SnapshotFileWriter {
 }
 
 /** Returns null if the parity is that of another snapshot, which one without parity has replaced. */
-function mend(disk: Disk, path: string, fd: number): MendedFile | null {
-  const mended = MendedFile.of(disk, path, fd);
-  if (mended === null) return null;
+function rebuildFromParity(disk: Disk, path: string, fd: number): RebuiltFile | null {
+  const rebuiltFile = RebuiltFile.of(disk, path, fd);
+  if (rebuiltFile === null) return null;
   const own = attempt(() =>
     readAt(disk, fd, Math.max(0, disk.size(fd) - SNAPSHOT_FOOTER_BYTES), SNAPSHOT_FOOTER_BYTES),
   );
-  if (own === null || decodeSnapshotFooter(own) === null) return mended;
+  if (own === null || decodeSnapshotFooter(own) === null) return rebuiltFile;
   const rebuilt = new Uint8Array(SNAPSHOT_FOOTER_BYTES);
-  mended.read(fd, rebuilt, Math.max(0, mended.fileBytes - SNAPSHOT_FOOTER_BYTES));
-  return Buffer.compare(own, rebuilt) === 0 ? mended : null;
+  rebuiltFile.read(fd, rebuilt, Math.max(0, rebuiltFile.fileBytes - SNAPSHOT_FOOTER_BYTES));
+  return Buffer.compare(own, rebuilt) === 0 ? rebuiltFile : null;
 }
 
 function isDamage(error: unknown): boolean {

@@ -42,7 +42,7 @@ export interface SnapshotReport {
   readonly snapshot: StoredSnapshot | null;
   /** Why it cannot, or else what is wrong with the first of `damagedPages`. */
   readonly problem: string | null;
-  /** Set if the file is damaged, and its parity makes up for that. */
+  /** Set if the file is damaged, and its parity makes up for that. `cordwood inspect --json` prints this name. */
   readonly isMended?: true;
   /** @internal Set only at a start. */
   readonly shortPages?: ShortPages;
@@ -138,7 +138,7 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
   try {
     reader = SnapshotFileReader.withParity(disk, file);
     reader.verify(deep);
-    const { snapshot, fileBytes, mended } = reader;
+    const { snapshot, fileBytes, rebuiltFile } = reader;
     if (basename(file) !== snapshotName(snapshot.meta.index, snapshot.meta.term) || reader.owner !== owner)
       throw new CordwoodError(
         'SNAPSHOT_DAMAGED',
@@ -150,7 +150,7 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
     // Do not renew the parity of a file that is still damaged: the next start needs the old parity to read
     // it.
-    const isSound = deep || (mended?.save() ?? true);
+    const isSound = deep || (rebuiltFile?.save() ?? true);
     const parityFault = !deep && isSound ? renewParity(disk, file) : null;
     const problem = damagedPages[0]?.reason ?? null;
     const stored = parityFault === null ? snapshot : { ...snapshot, parityFault };
@@ -161,7 +161,7 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
       problem,
       damagedPages,
       ...(shortPages && { shortPages }),
-      ...(mended && isSound && { isMended: true }),
+      ...(rebuiltFile && isSound && { isMended: true }),
     };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;

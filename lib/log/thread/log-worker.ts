@@ -25,7 +25,7 @@ import {
 import { PreallocationTiming } from './preallocation-timing.ts';
 import { RingReader } from './thread-ring.ts';
 import type { LogEngine } from '../engine/log-engine.ts';
-import type { LogMender } from '../engine/log-mender.ts';
+import type { LogRebuilder } from '../engine/log-rebuilder.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { takeTask } from './take-task.ts';
@@ -90,7 +90,7 @@ class LogThread {
   readonly #sizes: LogSizes;
   readonly #disk: NodeDisk;
   readonly #engine: LogEngine;
-  readonly #mender: LogMender;
+  readonly #rebuilder: LogRebuilder;
   readonly #scheduler: LogScheduler;
   readonly #scrubber: Scrubber;
   readonly #fileCheck: FileCheck;
@@ -117,7 +117,7 @@ class LogThread {
   constructor(
     { create, owner, port, ring, path, sizes }: LogThreadTask,
     disk: NodeDisk,
-    { engine, mender }: OpenedLogFiles,
+    { engine, rebuilder }: OpenedLogFiles,
     done: () => void,
   ) {
     this.#port = port;
@@ -126,7 +126,7 @@ class LogThread {
     this.#disk = disk;
     disk.removal = this.#removal;
     this.#engine = engine;
-    this.#mender = mender;
+    this.#rebuilder = rebuilder;
     this.#done = done;
     const events: LogSchedulerEvents = {
       durable: (ticket, acked, owed) => this.#ring.durable(ticket, acked, owed),
@@ -260,13 +260,13 @@ class LogThread {
         this.#repair(message.id, () => this.#fileCheck.run(message.needed));
         break;
       case 'offer':
-        this.#repair(message.id, () => this.#mender.offer(message.range));
+        this.#repair(message.id, () => this.#rebuilder.offer(message.range));
         break;
-      case 'mend':
-        this.#repair(message.id, () => this.#mender.mend(message.help));
+      case 'rebuild':
+        this.#repair(message.id, () => this.#rebuilder.rebuild(message.help));
         break;
       case 'quarantine':
-        this.#mender.release();
+        this.#rebuilder.release();
         this.#scheduler.setQuarantine(message.reason, (result) => this.#answer(message.id, result));
         break;
       case 'close':

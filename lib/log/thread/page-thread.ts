@@ -21,7 +21,7 @@ const SLOW_READ_MS = 25;
 /**
  * How long a command retries failing disk reads. Giving up costs the node its cache, and a replay of its log.
  */
-const INSIST_MS = 2000;
+const MAX_RETRY_MS = 2000;
 
 /** The pause before another start of a thread for which there were no descriptors. */
 const RESTART_MS = 1000;
@@ -86,10 +86,10 @@ export class PageThread implements PageDevice {
     return stage === Stage.done ? 'done' : 'full';
   }
 
-  read(file: number, position: number, length: number, insists = false): Uint8Array {
+  read(file: number, position: number, length: number, mayRetry = false): Uint8Array {
     for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
       const bytes = this.readMany([{ file, position, length }])[0]!;
-      if (bytes.length === length || !insists || waitedMs >= INSIST_MS) return bytes;
+      if (bytes.length === length || !mayRetry || waitedMs >= MAX_RETRY_MS) return bytes;
       this.#channel().waitWhile(Word.read, Stage.done, RETRY_MS);
     }
   }

@@ -52,11 +52,11 @@ export default async function servePages(task: PageThreadTask): Promise<void> {
     return STAGES[state];
   };
   /** Returns whether there was a request. */
-  const serve = (word: number, carryOut: () => number): boolean => {
+  const serve = (word: number, execute: () => number): boolean => {
     if (Atomics.load(words, word) !== Stage.asked) return false;
     let stage: number;
     try {
-      stage = carryOut();
+      stage = execute();
     } catch (error) {
       port.postMessage(toPlainError(error));
       stage = Stage.failed;

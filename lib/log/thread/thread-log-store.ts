@@ -16,7 +16,7 @@ import {
   type LogStats,
   type LogStore,
   type LogWrite,
-  type MendingProgress,
+  type RebuildProgress,
   type Recovery,
   type RecoveryProgress,
   type SegmentStats,
@@ -262,8 +262,8 @@ class ThreadLogStore implements LogStore {
     return this.#request((id) => ({ kind: 'offer', id, range })) as Promise<EntriesOffer>;
   }
 
-  async mend(help: LogHelp): Promise<MendingProgress> {
-    const progress = (await this.#request((id) => ({ kind: 'mend', id, help }))) as MendingProgress;
+  async rebuild(help: LogHelp): Promise<RebuildProgress> {
+    const progress = (await this.#request((id) => ({ kind: 'rebuild', id, help }))) as RebuildProgress;
     this.recovery = progress.recovery ?? this.recovery;
     return progress;
   }

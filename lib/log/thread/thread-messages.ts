@@ -94,7 +94,7 @@ export type ToLogThread =
   | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null }
   | { readonly kind: 'checkFiles'; readonly id: number; readonly needed: NeededFiles }
   | { readonly kind: 'offer'; readonly id: number; readonly range: EntryRange }
-  | { readonly kind: 'mend'; readonly id: number; readonly help: LogHelp }
+  | { readonly kind: 'rebuild'; readonly id: number; readonly help: LogHelp }
   | { readonly kind: 'close' };
 
 /** Messages from the log thread. Durable tickets come through the ring instead. */

@@ -480,7 +480,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   }
 
   /** @internal For a subclass that repairs its state after a discard. */
-  protected mend(ranges: readonly LostRange[], change: (state: State, loss: CollectionLoss) => void): void {
+  protected repair(ranges: readonly LostRange[], change: (state: State, loss: CollectionLoss) => void): void {
     const loss: CollectionLoss = {
       names: new Set(ranges.map(({ owner }) => this.#names[owner]!)),
       has: (name, key) => isInRanges(ranges, this.#names.indexOf(name), Buffer.from(key)),

@@ -7,7 +7,7 @@ import type { LostRange } from '../../bytes/keyed/discard.ts';
 /*
  * A discard gives up lost keys of one part. Only a leader writes it, for an operator; clients cannot send it.
  *
- * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?, siding?] |
+ * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?, parking?] |
  *
  * A named owner is stored by its name, because a later program may have more collections, and number them differently.
  */
@@ -20,8 +20,8 @@ export interface Discard {
   readonly ranges: readonly NamedRange[];
   /** The keys stay, and only their timers pause. See `TimerPauses.narrow`. */
   readonly onlyPauses?: boolean;
-  /** The keys stay, and the first of each range is parked or restored. See `Siding`. */
-  readonly siding?: 'aside' | 'back' | undefined;
+  /** The keys stay, and the first of each range is parked or restored. See `Parking`. */
+  readonly parking?: 'aside' | 'back' | undefined;
 }
 
 type Stored = [
@@ -29,23 +29,23 @@ type Stored = [
   string,
   [number | string, Uint8Array, Uint8Array | null][],
   boolean?,
-  Discard['siding']?,
+  Discard['parking']?,
 ];
 
-export function encodeDiscard({ namespace, part, ranges, onlyPauses, siding }: Discard): Uint8Array {
+export function encodeDiscard({ namespace, part, ranges, onlyPauses, parking }: Discard): Uint8Array {
   const stored: Stored = [
     namespace ?? null,
     part,
     ranges.map(({ owner, key, before }) => [owner, key, before]),
   ];
-  if (siding !== undefined) stored.push(true, siding);
+  if (parking !== undefined) stored.push(true, parking);
   else if (onlyPauses === true) stored.push(true);
   return encodeOwnWrite(DISCARD_KIND, (out) => writeValue(out, stored));
 }
 
 /** `bytes[start, end)` is the body of the frame. */
 export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Discard {
-  const [namespace, part, ranges, onlyPauses = false, siding] = decodeValue(bytes, start, end) as Stored;
+  const [namespace, part, ranges, onlyPauses = false, parking] = decodeValue(bytes, start, end) as Stored;
   return {
     namespace: namespace ?? undefined,
     part,
@@ -55,7 +55,7 @@ export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Di
       before: before && Buffer.from(before),
     })),
     onlyPauses,
-    siding,
+    parking,
   };
 }
 

@@ -10,7 +10,7 @@ import {
   SKIPPED_REVISIONS_LEVEL,
   UNORDERED_DIGESTS_LEVEL,
 } from '../engine-levels.ts';
-import { attach } from '../questions.ts';
+import { attach } from '../lookups.ts';
 import { IDS, PAUSE_COMMANDS, LOSS } from '../abilities.ts';
 import { Effects } from '../effects.ts';
 import {
@@ -267,7 +267,7 @@ export class MachineChanges implements MachineContext {
 
   /** Gives up lost keys. The answer is nil, and `conflict` if the part is gone or objects. */
   discard(discard: Discard, out: ByteWriter, timeMs: number): number {
-    const { namespace, part: name, onlyPauses, siding } = discard;
+    const { namespace, part: name, onlyPauses, parking } = discard;
     const revision = this.#countsChanges ? ++this.revision : 0;
     if (this.refuses) return refuseLost(out);
     writeNil(out);
@@ -277,22 +277,22 @@ export class MachineChanges implements MachineContext {
     const loss = part?.machine[LOSS];
     if (part === undefined || loss?.discard === undefined) return Status.conflict;
     const ranges = rangesIn(discard, poolsOf(part.machine)[0]?.content?.names);
-    if (onlyPauses === true && siding === undefined) {
+    if (onlyPauses === true && parking === undefined) {
       this.pauses.narrow(part, ranges, timeMs);
       return Status.ok;
     }
     try {
-      if (siding !== undefined)
-        loss.siding?.().move(
+      if (parking !== undefined)
+        loss.parking?.().move(
           ranges.map(({ key }) => key),
-          siding === 'back',
+          parking === 'back',
           timeMs,
         );
       else if (loss.discard(ranges, revision) !== null) return Status.conflict;
     } catch (error) {
       throw this.#threw('discard', error);
     }
-    if (siding === undefined) this.pauses.end(part);
+    if (parking === undefined) this.pauses.end(part);
     else this.setAside++;
     this.topics.touchAll();
     return Status.ok;

@@ -3,7 +3,7 @@ import { readBase } from '../../backup/images.ts';
 import { type Base, Bases, type History } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 
-const START_ANEW = 'To continue without that key, set --backup-to to another path';
+const NEW_PATH_ADVICE = 'To continue without that key, set --backup-to to another path';
 
 /**
  * Refuses a node that has none of the keys of the latest of `histories`, which are its cluster's. It would ship all data in
@@ -18,7 +18,7 @@ export async function checkKeys(repository: Repository, histories: readonly Hist
     if (repository.keyId === null)
       throw new CordwoodError(
         'WRONG_KEY',
-        `${lacks} has no key, so it uploads nothing. Start it with --backup-key-file. ${START_ANEW}`,
+        `${lacks} has no key, so it uploads nothing. Start it with --backup-key-file. ${NEW_PATH_ADVICE}`,
       );
     const bases = await Bases.all(repository, history);
     for (const base of bases.toReversed()) if (await hasKeyOf(repository, history, base)) return;
@@ -26,7 +26,7 @@ export async function checkKeys(repository: Repository, histories: readonly Hist
       throw new CordwoodError(
         'WRONG_KEY',
         `${lacks} has none of the backup's keys, so it uploads nothing. Add ` +
-          `the key to the node's key file, and restart the node. ${START_ANEW}`,
+          `the key to the node's key file, and restart the node. ${NEW_PATH_ADVICE}`,
       );
   }
 }

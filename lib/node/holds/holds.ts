@@ -3,16 +3,16 @@ import type { Index, NodeId } from '../../core/types.ts';
 import type {
   CommandCheck,
   DamagedOffer,
-  HoldQuestions,
+  HoldChecks,
   NodeHold,
   RequestRefusal,
   SendPurpose,
 } from './node-hold.ts';
 import type { RepairConstraints } from './repair-constraints.ts';
 
-type Question = Exclude<keyof HoldQuestions, 'why'>;
+type CheckName = Exclude<keyof HoldChecks, 'why'>;
 /** For each method of `NodeHold`, the functions of the holds that implement it. */
-type Answers = { readonly [Name in Question]: readonly HoldQuestions[Name][] };
+type Answers = { readonly [Name in CheckName]: readonly HoldChecks[Name][] };
 
 const NO_NODES: readonly NodeId[] = [];
 
@@ -159,8 +159,8 @@ export class Holds {
  * Groups the holds' functions by method once, so that a check costs nothing for the holds that do not
  * implement it.
  */
-function answersOf(holds: readonly Partial<HoldQuestions>[]): Answers {
-  const to = <Name extends Question>(name: Name): HoldQuestions[Name][] =>
+function answersOf(holds: readonly Partial<HoldChecks>[]): Answers {
+  const to = <Name extends CheckName>(name: Name): HoldChecks[Name][] =>
     holds.map((hold) => hold[name]).filter((answer) => answer !== undefined);
   return {
     applyLimit: to('applyLimit'),

@@ -91,4 +91,4 @@ interface Restrictions {
 export type NodeHold = { readonly name: string } & Restrictions &
   (Delays | Partial<Record<keyof Delays, never>>);
 
-export type HoldQuestions = Required<Delays & Restrictions>;
+export type HoldChecks = Required<Delays & Restrictions>;

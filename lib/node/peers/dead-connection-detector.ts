@@ -38,7 +38,7 @@ interface Debt {
 export class DeadConnectionDetector {
   readonly #transport: Pick<Transport, 'renew'>;
   readonly #timeoutMs: number;
-  readonly #questions = new Map<NodeId, Debt>();
+  readonly #queries = new Map<NodeId, Debt>();
   /** When this node last gave up its connections to each peer. It reconnects from then on. */
   readonly #givenUpMs = new Map<NodeId, number>();
   /** The timeout of each peer that has proved to be slow. */
@@ -65,7 +65,7 @@ export class DeadConnectionDetector {
 
   /** Called when a frame has been sent that `to` answers at once on the control lane. */
   asked(to: NodeId, now: number): void {
-    if (!this.#questions.has(to)) this.#questions.set(to, { sinceMs: now, elsewhere: false });
+    if (!this.#queries.has(to)) this.#queries.set(to, { sinceMs: now, elsewhere: false });
   }
 
   /**
@@ -89,10 +89,10 @@ export class DeadConnectionDetector {
   /** Called when a frame has come from `from` on `lane`. */
   heard(from: NodeId, lane: Lane): void {
     if (lane === Lane.control) {
-      this.#questions.delete(from);
+      this.#queries.delete(from);
       return;
     }
-    const debt = this.#questions.get(from);
+    const debt = this.#queries.get(from);
     if (debt !== undefined) debt.elsewhere = true;
     if (lane === Lane.data && this.#data.delete(from)) this.#dataTimeoutMs.delete(from);
   }
@@ -102,14 +102,14 @@ export class DeadConnectionDetector {
    * sockets.
    */
   stalled(durationMs: number): void {
-    for (const debt of this.#questions.values()) debt.sinceMs += durationMs;
+    for (const debt of this.#queries.values()) debt.sinceMs += durationMs;
     for (const [peer, sinceMs] of this.#data) this.#data.set(peer, sinceMs + durationMs);
   }
 
   check(now: number): void {
-    for (const [peer, { sinceMs, elsewhere }] of this.#questions) {
+    for (const [peer, { sinceMs, elsewhere }] of this.#queries) {
       if (now - sinceMs < this.#timeoutFor(peer, now)) continue;
-      this.#questions.delete(peer);
+      this.#queries.delete(peer);
       this.#givenUpMs.set(peer, now);
       this.#transport.renew(peer, Lane.control);
       if (elsewhere) continue;

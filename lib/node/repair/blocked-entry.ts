@@ -1,10 +1,10 @@
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
-import { type BadPage, isGoneForGood } from '../../bytes/paging/bad-pages.ts';
+import { type BadPage, isPermanentlyLost } from '../../bytes/paging/bad-pages.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { PageFetch } from './heal/page-fetch.ts';
-import type { Rewind } from './heal/rewind.ts';
+import type { PageFetch } from './pages/page-fetch.ts';
+import type { Rewind } from './pages/rewind.ts';
 import type { AnsweredCommands } from './loss/answered-commands.ts';
 import type { LostCommands } from './loss/lost-commands.ts';
 import { NOT_BLOCKED, type RepairNotices, type OwnNotice } from './loss/repair-notices.ts';
@@ -110,7 +110,7 @@ export class BlockedEntry {
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
       const canSkip = state.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
-      const isEarly = state.skipsLostValues && !isGoneForGood(page);
+      const isEarly = state.skipsLostValues && !isPermanentlyLost(page);
       this.obstacle = { ...place, page, sinceMs: nowMs, times, canSkip, isEarly };
       this.#parts.answered.stoppedAt(place);
     }
@@ -130,7 +130,8 @@ export class BlockedEntry {
     const { fetch, notices } = this.#parts;
     const { obstacle, page } = this;
     // A missing or truncated file may reappear with the job's body, so such a body is not skipped.
-    if (page?.missing) obstacle!.canSkip ??= (page.isCorrupt || isGoneForGood(page)) && fetch.isOfJob(page);
+    if (page?.missing)
+      obstacle!.canSkip ??= (page.isCorrupt || isPermanentlyLost(page)) && fetch.isOfJob(page);
     if (this.#isDeniedBy([])) this.#parts.lostCommands.blockedAt(obstacle!, page!);
     notices.turn(now, this.#notice);
     if (this.index === Infinity || !fetch.isDone || (page !== null && !this.#mayRun)) return;
@@ -178,7 +179,7 @@ export class BlockedEntry {
   /** Whether the entry may run although its page is still bad. */
   get #mayRun(): boolean {
     return (
-      this.#parts.notices.isDecided(this.obstacle!) || (this.#deservesRetry && isGoneForGood(this.page!))
+      this.#parts.notices.isDecided(this.obstacle!) || (this.#deservesRetry && isPermanentlyLost(this.page!))
     );
   }
 

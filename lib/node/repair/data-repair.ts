@@ -14,6 +14,9 @@ type DataRepairDeps = AmendmentsDeps & DiscardDeps & LastCopyDeps & PageRepairDe
 /**
  * Builds the parts that repair damaged pages and handle lost data; next-step.ts describes how they work together. They restrict
  * the rest of the node only through `Holds`, where snapshots also find their `RepairConstraints`.
+ *
+ * To *repair* data is to make it whole again, from parity or from a peer. To *salvage* is to read what is left of damaged files,
+ * which may be incomplete. A node *heals* when it has what it needs to leave its quarantine, and a network when a partition ends.
  */
 export class DataRepair extends HookGroup {
   readonly #deps: DataRepairDeps;

@@ -7,11 +7,11 @@
  *    page (lib/log/pages/inner-copies.ts). Only then is the page listed as bad (lib/bytes/paging/bad-pages.ts). Unless its
  *    checksum is wrong, it is read repeatedly: the error may be transient, and a missing file may reappear.
  *
- * 2. Fetch. The node asks its peers for the keys or bytes that the page held, and builds a new one (heal/page-fetch.ts,
- *    heal/page-supply.ts). Meanwhile it serves all else, and queries that need the page get `BUSY`. A command that meets the
+ * 2. Fetch. The node asks its peers for the keys or bytes that the page held, and builds a new one (pages/page-fetch.ts,
+ *    pages/page-supply.ts). Meanwhile it serves all else, and queries that need the page get `BUSY`. A command that meets the
  *    page leaves the state half changed. So the node leaves service, goes back to its snapshot, and applies its log up to the
- *    entry before (heal/rewind.ts, blocked-entry.ts). If pages will not do, or cost more, it fetches the leader's snapshot
- *    (heal/bulk-repair.ts). If that has damage, too, it first saves its own state (loss/last-copy.ts). Nothing in heal/ changes
+ *    entry before (pages/rewind.ts, blocked-entry.ts). If pages will not do, or cost more, it fetches the leader's snapshot
+ *    (pages/bulk-repair.ts). If that has damage, too, it first saves its own state (loss/last-copy.ts). Nothing in pages/ changes
  *    a result.
  *
  * 3. Fail alone. If no member has the page, it stays as it is, and is asked for at intervals. Calls that need it fail with

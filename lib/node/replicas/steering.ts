@@ -152,7 +152,7 @@ export class Steering {
     for (const text of this.#refused.keys())
       if (!changes.some((change) => change.text === text)) this.#refused.delete(text);
     const change = changes.find(({ text }) => !this.#isRefused(text));
-    if (change !== undefined) this.#carryOut(change).catch(failed);
+    if (change !== undefined) this.#execute(change).catch(failed);
   }
 
   #situation(): Situation {
@@ -199,7 +199,7 @@ export class Steering {
     };
   }
 
-  async #carryOut({ text, target, removes, readdresses }: AutopilotChange): Promise<void> {
+  async #execute({ text, target, removes, readdresses }: AutopilotChange): Promise<void> {
     const { core, electionTimeoutMs, logger, membership, runtime } = this.#deps;
     const { signal } = this.#options;
     try {

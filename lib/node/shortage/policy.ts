@@ -1,5 +1,5 @@
 import { Status } from '../../../protocol/constants.ts';
-import { spaceUseOf } from '../../machine/questions.ts';
+import { spaceUseOf } from '../../machine/lookups.ts';
 import { IS_DISPOSABLE } from '../../machine/abilities.ts';
 import { ask, type Askable } from '../../machine/router.ts';
 import type { Reserve } from './reserve.ts';

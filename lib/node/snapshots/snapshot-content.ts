@@ -10,7 +10,7 @@ import { borrowChunks, pendingRead } from '../../machine/shared/snapshot-chunks.
 /** Small, because a machine works on a whole piece at once. */
 const READ_BYTES = 1 << 18;
 /** For so long, a piece that the disk does not deliver is tried again. A restore that breaks off stops the node. */
-const INSIST_MS = 5000;
+const MAX_RETRY_MS = 5000;
 const RETRY_MS = 100;
 const CANCEL_CHECK_MS = 250;
 /** Larger syncs are faster, and smaller ones delay the log less. */
@@ -44,7 +44,7 @@ async function readAgain(
   runtime: Runtime,
   failure: unknown,
 ): Promise<Uint8Array> {
-  const untilMs = runtime.now() + INSIST_MS;
+  const untilMs = runtime.now() + MAX_RETRY_MS;
   // An error of another thread has the system's code only in its message.
   while (/\bEIO\b/.test(messageOf(failure)) && runtime.now() < untilMs) {
     await pause(runtime, RETRY_MS);

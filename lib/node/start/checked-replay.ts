@@ -62,7 +62,7 @@ export async function replayChecked(
       if (state.savesByReference) log.checkSpace(0);
       // Only a node that has started can get space back between two entries.
       if (!(await replay.check(files, Infinity, () => isShortOfSpace(state)))) return leaveRest();
-    } else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
+    } else if (await replay.reachesAnswer(files, divergence)) files.endDivergence(divergence.index);
     else if (await replay.reachesSum(divergence)) files.endDivergence(0);
     else return { bytes: replay.bytes, busyMs: replay.busyMs, divergence };
     return { bytes: replay.bytes, busyMs: replay.busyMs, divergence: null };
@@ -116,7 +116,7 @@ class Replay {
   }
 
   /** Whether this code repeats the entries before a divergence, and then does what the client was told. */
-  async mends(files: AnswerFiles, divergence: Divergence): Promise<boolean> {
+  async reachesAnswer(files: AnswerFiles, divergence: Divergence): Promise<boolean> {
     if (divergence.digest === null || !this.#isAhead(divergence)) return false;
     try {
       await this.check(files, divergence.index);
@@ -128,7 +128,7 @@ class Replay {
     return this.#effects.history.at(-1)?.digest === divergence.digest;
   }
 
-  /** Like `mends`, if only a sum is known. Any earlier record may be wrong then, so none is checked. */
+  /** Like `reachesAnswer`, if only a sum is known. Any earlier record may be wrong then, so none is checked. */
   async reachesSum(divergence: Divergence): Promise<boolean> {
     if (divergence.sum === undefined || !this.#isAhead(divergence)) return false;
     await this.#applyThrough(divergence.index, (apply) => apply());

@@ -113,7 +113,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       return ExitCode.negative;
     }
     for (const lock of locks) await lock.confirm();
-    await carryOut(disk, plan, lostData, withJournals, cluster, options);
+    await execute(disk, plan, lostData, withJournals, cluster, options);
     return ExitCode.ok;
   } finally {
     for (const lock of locks) await lock.release();
@@ -179,7 +179,7 @@ function tryRead(disk: NodeDisk, directory: string, all: readonly string[]): Sal
   }
 }
 
-async function carryOut(
+async function execute(
   disk: ProgressDisk,
   plan: TriedPlan,
   lostData: readonly string[],

@@ -25,7 +25,7 @@ import { FREE_BYTES } from '../memory/input-memory.ts';
 import { ConnectionTakes } from '../memory/take-memory.ts';
 import { LargeAnswers } from './large-answers.ts';
 import { Connection, FIRST_OUT_BYTES } from '../connections/connection.ts';
-import { Hold } from '../connections/flow.ts';
+import { FlowHold } from '../connections/flow.ts';
 
 /** Queries about the node and the cluster, and the requests of subscribers. No rate limits them. */
 const FREE_KINDS: ReadonlySet<number> = new Set([
@@ -129,13 +129,13 @@ export class BinaryConnection extends Connection {
   }
 
   override tellLeader(leader: LeaderInfo | null): void {
-    if (this.flow.has(Hold.ending) || this.auth?.needsLogin === true) return;
+    if (this.flow.has(FlowHold.ending) || this.auth?.needsLogin === true) return;
     const { levels, memberAddresses } = this.server.node;
     this.#send((out) => encodeLeader(out, leader, levels, memberAddresses));
   }
 
   override onPermissionsChange(): void {
-    if (this.flow.has(Hold.ending) || !this.flow.meter.hasBecomeLimited()) return;
+    if (this.flow.has(FlowHold.ending) || !this.flow.meter.hasBecomeLimited()) return;
     this.#notify({ limited: true });
   }
 

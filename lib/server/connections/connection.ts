@@ -13,7 +13,7 @@ import { listedCaller, type ListedCaller, type ListedConnection } from '../overv
 import { remoteOf, remoteText } from '../proxies.ts';
 import { discardInput, inputDeadline } from '../rounds.ts';
 import type { ServerState } from './server-state.ts';
-import { Flow, type FlowConnection, Hold } from './flow.ts';
+import { Flow, type FlowConnection, FlowHold } from './flow.ts';
 import { Intake, type IntakeConnection } from './intake.ts';
 import { FULL } from './reserved-places.ts';
 
@@ -141,7 +141,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   onInputHeld(): void {
     if (!this.#beganWithoutRights || this.pendingBytes <= MAX_BYTES_BEFORE_LOGIN) return;
     const { needsLogin, caller } = this.auth!;
-    if (needsLogin && !this.isBusy && !this.flow.has(Hold.ending)) this.end(refusalOf(caller, 'write'));
+    if (needsLogin && !this.isBusy && !this.flow.has(FlowHold.ending)) this.end(refusalOf(caller, 'write'));
   }
 
   get caller(): ListedCaller | null {
@@ -159,7 +159,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Whether answers are produced faster than the client reads them. */
   get full(): boolean {
     const { flow } = this;
-    if (flow.has(Hold.output) || (flow.isBehind && !this.mustProceed)) return true;
+    if (flow.has(FlowHold.output) || (flow.isBehind && !this.mustProceed)) return true;
     return this.out.position > FREE_BYTES && this.server.memory.isShort;
   }
 
@@ -177,7 +177,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     if (out.position === 0) return;
     this.intake.countAnswers(out.buffer, out.position);
     this.sendAnswers(out);
-    if (this.flow.has(Hold.ending)) this.#finishIfAnswered();
+    if (this.flow.has(FlowHold.ending)) this.#finishIfAnswered();
   }
 
   /**
@@ -186,7 +186,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
    */
   end(reason?: ErrorBody): void {
     this.#endReason = reason ?? this.#endReason;
-    this.flow.hold(Hold.ending);
+    this.flow.hold(FlowHold.ending);
     this.flow.meter.endAsk();
     this.#finishIfAnswered();
   }
@@ -231,7 +231,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   }
 
   #abandon(code: string, why: string): void {
-    this.flow.hold(Hold.ending);
+    this.flow.hold(FlowHold.ending);
     this.intake.close();
     this.out.clear();
     this.server.log.warn('fault', { remote: this.#remote, code }, why);

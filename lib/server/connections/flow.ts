@@ -13,7 +13,7 @@ import { type MeteredConnection, RateMeter } from './rate-meter.ts';
 import type { ServerState } from './server-state.ts';
 
 /** Why a connection is not read at the moment. Reading continues when no reason is left. */
-export const Hold = {
+export const FlowHold = {
   /** The node has as many requests as it can handle, and it is the turn of other connections. */
   turn: 1,
   /** The client does not read its answers. A protocol that `pacesItself` starts no commands then, but is still read. */
@@ -66,7 +66,7 @@ export interface FlowConnection extends MeteredConnection {
 }
 
 /**
- * Moves the bytes of one connection, in both directions, and decides whether it is read: `Hold` lists every reason why
+ * Moves the bytes of one connection, in both directions, and decides whether it is read: `FlowHold` lists every reason why
  * it may not be. What has been read and cannot be served yet waits here.
  */
 export class Flow {
@@ -117,7 +117,7 @@ export class Flow {
     socket.on('drain', () => {
       this.#weighOutput();
       this.#setBehind(false);
-      this.release(Hold.output);
+      this.release(FlowHold.output);
     });
     socket.on('end', () => {
       this.#hasClientEnded = true;
@@ -153,7 +153,7 @@ export class Flow {
    * stops the reading: clients that write a whole pipeline before they read would all wait for each other's memory.
    */
   get isBehind(): boolean {
-    return this.has(Hold.output) || (this.#isBehind && this.#server.memory.isShort);
+    return this.has(FlowHold.output) || (this.#isBehind && this.#server.memory.isShort);
   }
 
   /** The requests of a client that does not read its answers are no work for the node, and must not delay others. */
@@ -171,8 +171,8 @@ export class Flow {
     this.#holds |= reason;
     if (!this.#mayRead()) this.#socket.pause();
     this.#pastHolds |= reason;
-    this.#wasHeld ||= reason !== Hold.slice;
-    if (reason !== Hold.ending) return;
+    this.#wasHeld ||= reason !== FlowHold.slice;
+    if (reason !== FlowHold.ending) return;
     this.#waiting = null;
     this.takeUpload()?.release();
   }
@@ -185,7 +185,7 @@ export class Flow {
 
   /** Returns whether the client was slowed down by its own behaviour since the last call. */
   resetHeldBack(): boolean {
-    const wasHeld = (this.#pastHolds & (Hold.output | Hold.rate)) !== 0 || this.meter.isAsking;
+    const wasHeld = (this.#pastHolds & (FlowHold.output | FlowHold.rate)) !== 0 || this.meter.isAsking;
     this.#pastHolds = this.#holds;
     return wasHeld;
   }
@@ -224,7 +224,7 @@ export class Flow {
     if (isPaused || (memory.isShort && this.#socket.writableNeedDrain)) this.#setBehind(true);
     if (bytes > limits.maxOutputBytes && !this.unsent.holdsOnlyCopies)
       this.#connection.cutOff('the client does not read its responses as fast as it sends requests');
-    else if (isPaused) this.hold(Hold.output);
+    else if (isPaused) this.hold(FlowHold.output);
   }
 
   /** Counts the input that the connection holds, and stops reading if there is no memory for the rest of a large request. */
@@ -233,20 +233,21 @@ export class Flow {
     const unfinished = this.#unfinished;
     // Input that was read ahead of unsent popped values is no reason to close the connection, which would lose them.
     unfinished.holdsOnlyCopies =
-      this.unsent.holdsOnlyCopies && (unfinished.holdsOnlyCopies || this.has(Hold.output));
+      this.unsent.holdsOnlyCopies && (unfinished.holdsOnlyCopies || this.has(FlowHold.output));
     if (bytes > 0 || this.#holdsInput) unfinished.set(bytes);
     this.#holdsInput = bytes > 0;
     if (!this.#holdsInput) return;
     this.#connection.onInputHeld();
     const { expectedBytes, pendingBytes, memoryPerByte } = this.#connection;
-    if (expectedBytes <= FREE_BYTES || this.has(Hold.ending | Hold.memory) || this.#socket.destroyed) return;
+    if (expectedBytes <= FREE_BYTES || this.has(FlowHold.ending | FlowHold.memory) || this.#socket.destroyed)
+      return;
     this.#upload ??= new Upload(this.#server.memory.frames, () => this.#onStall());
     const wait = this.#upload.growTo(pendingBytes, expectedBytes, memoryPerByte);
     // A client may read its popped values only after it has written this request.
     if (wait === null || this.unsent.holdsOnlyCopies) return;
     if (this.#connection.uploadsSkipLine && this.#upload.skipLine()) return;
-    this.hold(Hold.memory);
-    void wait.then(() => this.release(Hold.memory));
+    this.hold(FlowHold.memory);
+    void wait.then(() => this.release(FlowHold.memory));
   }
 
   /** Called when a request is complete. Returns its memory if it is large, which the caller must release. */
@@ -285,21 +286,21 @@ export class Flow {
   }
 
   #mayRead(): boolean {
-    const stopping = this.#connection.pacesItself ? this.#holds & ~Hold.output : this.#holds;
+    const stopping = this.#connection.pacesItself ? this.#holds & ~FlowHold.output : this.#holds;
     return stopping === 0 && !this.#socket.destroyed;
   }
 
   /** Keeps input until the connection is no longer held. It is copied, because the next read overwrites its memory. */
   #keep(input: Buffer): void {
-    if (input.length > 0 && !this.has(Hold.ending)) this.#waiting = Buffer.from(input);
+    if (input.length > 0 && !this.has(FlowHold.ending)) this.#waiting = Buffer.from(input);
   }
 
   /** Serves `chunk` if it is the connection's turn. All connections may send at once, so there must be capacity first. */
   #offer(chunk: Buffer): void {
-    if (this.has(Hold.ending)) return;
+    if (this.has(FlowHold.ending)) return;
     const { turns } = this.#server;
     const mayServe =
-      this.#hasTurn || this.has(Hold.turn) || !turns.mustWait(this.#servedBytes + chunk.length);
+      this.#hasTurn || this.has(FlowHold.turn) || !turns.mustWait(this.#servedBytes + chunk.length);
     this.#hasTurn = false;
     if (mayServe) {
       try {
@@ -309,7 +310,7 @@ export class Flow {
         return;
       }
       this.#servedBytes += chunk.length;
-      if (!this.has(Hold.turn | Hold.ending) && turns.mustWait(this.#servedBytes)) this.#awaitTurn();
+      if (!this.has(FlowHold.turn | FlowHold.ending) && turns.mustWait(this.#servedBytes)) this.#awaitTurn();
     } else {
       this.#keep(chunk);
       this.#awaitTurn();
@@ -318,11 +319,11 @@ export class Flow {
   }
 
   #awaitTurn(): void {
-    this.hold(Hold.turn);
+    this.hold(FlowHold.turn);
     this.#stopAwaitingTurn = this.#server.turns.wait(() => {
       this.#servedBytes = 0;
       this.#hasTurn = true;
-      this.release(Hold.turn);
+      this.release(FlowHold.turn);
     }, this.#unanswered === 0);
   }
 
@@ -353,17 +354,17 @@ export class Flow {
     if (empty === null && taken === chunk.length && this.#servedMs < SLICE_MS) return;
     this.#keep(chunk.subarray(taken));
     if (empty !== null) this.#awaitRate(empty);
-    this.hold(Hold.slice);
+    this.hold(FlowHold.slice);
     setImmediate(() => {
       this.#servedMs = 0;
-      this.release(Hold.slice);
+      this.release(FlowHold.slice);
     });
   }
 
   #awaitRate(bucket: RateBucket): void {
     this.#server.rates.count(this.#connection.auth?.caller ?? null);
-    this.hold(Hold.rate);
-    this.#stopAwaitingRate = bucket.wait(() => this.release(Hold.rate));
+    this.hold(FlowHold.rate);
+    this.#stopAwaitingRate = bucket.wait(() => this.release(FlowHold.rate));
   }
 }
 

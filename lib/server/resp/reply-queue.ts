@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { recordRequest } from '../audit/request-record.ts';
-import { type Flow, Hold } from '../connections/flow.ts';
+import { type Flow, FlowHold } from '../connections/flow.ts';
 import type { Steps } from '../conversions/conversions.ts';
 import type { Upload } from '../memory/input-memory.ts';
 import type { Reservation } from '../memory/memory-pool.ts';
@@ -124,7 +124,7 @@ export class ReplyQueue {
   resume(): Started | null {
     const read = this.#due[0];
     if (read === undefined || !isStarted(read) || read.state !== 'postponed') return null;
-    if (read.reserved === null && this.#flow.has(Hold.output)) return null;
+    if (read.reserved === null && this.#flow.has(FlowHold.output)) return null;
     read.state = 'running';
     return read;
   }
@@ -160,7 +160,7 @@ export class ReplyQueue {
 
   /** Whether all earlier commands have their replies, and the client is reading them. */
   #isNext(started: Started): boolean {
-    return !this.#flow.has(Hold.output) && this.#due.find(({ replies }) => replies === null) === started;
+    return !this.#flow.has(FlowHold.output) && this.#due.find(({ replies }) => replies === null) === started;
   }
 }
 

@@ -3,7 +3,7 @@ import { readU32 } from '../../../protocol/byte-writer.ts';
 import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { EntryKind, type Index, type Term } from '../../core/types.ts';
-import type { DurableAck, LogHelp, LogWrite, MendingProgress } from '../../log/log-store.ts';
+import type { DurableAck, LogHelp, LogWrite, RebuildProgress } from '../../log/log-store.ts';
 import { ModelDisk, type ModelEntry, ModelLog, type ModelWrite } from '../checks/model-log.ts';
 import { DirectLogStore, type DirectLogOptions } from '../../log/engine/direct-log-store.ts';
 
@@ -37,8 +37,8 @@ export class SimLog extends DirectLogStore {
     this.log = this.#load();
   }
 
-  override async mend(help: LogHelp): Promise<MendingProgress> {
-    const progress = await super.mend(help);
+  override async rebuild(help: LogHelp): Promise<RebuildProgress> {
+    const progress = await super.rebuild(help);
     if (progress.recovery !== null) this.log = this.#load();
     return progress;
   }

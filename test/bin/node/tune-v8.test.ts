@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import t from '../../support/tap.ts';
 import { moduleUrl } from '../../support/module-path.ts';
 
-/** Makes garbage until V8 has run three full collections by itself. `gc()` would skip the marking in the background. */
+/** Makes garbage until V8 has run three full collections automatically. `gc()` would skip the marking in the background. */
 const PROGRAM = `
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';

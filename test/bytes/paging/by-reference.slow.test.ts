@@ -1,5 +1,5 @@
 // @shares-process
-// Snapshots that name page files, written while commands go on, and opened after a crash or on another disk.
+// Snapshots that name page files, written while commands continue, and opened after a crash or on another disk.
 import assert from 'node:assert/strict';
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';

@@ -63,7 +63,7 @@ for (const budgetBytes of [0, 400 << 10, 2 << 20])
         id: both([{ kind: Kind.openSession }], 1)[0]!.value as number,
         seq: 0,
       }));
-      /** Snapshots that are read a piece at a time, while the commands go on. */
+      /** Snapshots that are read a piece at a time, while the commands continue. */
       const reading = new Set<() => void>();
       const done = { ok: 0, snapshots: 0 };
       for (let step = 1; step <= 400; step++) {

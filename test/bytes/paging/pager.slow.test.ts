@@ -114,7 +114,7 @@ t.test('what is used often is mostly in memory, also during a scan of all the re
   t.ok(paged.pager.status.cacheBytes <= cacheBytes + 64 * KIB, 'one command can scan any amount');
 });
 
-t.test('space comes back by itself when values are replaced and removed at random', async (t) => {
+t.test('space comes back automatically when values are replaced and removed at random', async (t) => {
   const random = randomFrom(3);
   const paged = new Paged(256 * KIB).fill(2000);
   let largest = 0;
@@ -185,7 +185,7 @@ t.test('a damaged byte is never served, wherever it is', async (t) => {
   t.ok(noticed >= 5, `${noticed} were in use`);
 });
 
-t.test('a restore goes on if a write has ended while it read the snapshot', async (t) => {
+t.test('a restore continues if a write has ended while it read the snapshot', async (t) => {
   const paged = new Paged(0);
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for (let n = 0; !paged.pager.isBehind; n++) paged.set(n);

@@ -26,9 +26,9 @@ const opOf = ({ body }: Frame): string => (decodeValue(body, 0, body.length) as 
 
 /** As a node whose cluster has no leader, and none it has heard of lately. */
 function withoutLeader(frame: Frame, link: FakeLink): void {
-  const isQuestion = frame.kind === Kind.admin && ['members', 'explain'].includes(opOf(frame));
+  const isQuery = frame.kind === Kind.admin && ['members', 'explain'].includes(opOf(frame));
   const isLocal = frame.kind === Kind.query && frame.flags === ReadLevel.local;
-  if (isQuestion) link.respond(frame.requestId, Status.ok, encodeValue({ leader: null }));
+  if (isQuery) link.respond(frame.requestId, Status.ok, encodeValue({ leader: null }));
   else if (isLocal || frame.kind === Kind.status) link.answer(frame);
   else link.respond(frame.requestId, Status.noLeader);
 }

@@ -43,7 +43,7 @@ async function start(settings: Partial<ClientOptions> = {}) {
   return { client, push, run, stream, waitsMs };
 }
 
-t.test('a stream shares entries, and its last commands leave by themselves', async (t) => {
+t.test('a stream shares entries, and its last commands leave automatically', async (t) => {
   const { client, run, stream, waitsMs } = await start();
   t.ok((await stream(60)) > 0.6, 'a burst does not wait');
   await stream(100);
@@ -64,12 +64,12 @@ t.test('a caller that waits for each answer keeps its speed beside a stream', as
   const { push, stream } = await start();
   await stream(160);
   let calls = 0;
-  const caller = { goOn: true };
+  const caller = { isRunning: true };
   void (async () => {
-    for (; caller.goOn; calls++) await push();
+    for (; caller.isRunning; calls++) await push();
   })();
   await stream(60);
-  caller.goOn = false;
+  caller.isRunning = false;
   t.ok(calls >= 30, `${calls} calls; lingering would allow 20`);
 });
 

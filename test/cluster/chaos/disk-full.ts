@@ -62,7 +62,7 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
   };
   await push(500);
 
-  say('the disk of the leader fills up: leadership goes to a node with room, service goes on');
+  say('the disk of the leader fills up: leadership goes to a node with room, service continues');
   const first = await cluster.settled();
   disks.fill(first.id, 0);
   const second = await cluster.settled(first);
@@ -98,7 +98,7 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
   await cluster.settled();
   assert.equal(await client.stack('jobs').size(), count);
 
-  say('room again: service resumes by itself');
+  say('room again: service resumes automatically');
   for (const id of IDS) disks.empty(id);
   await until('a push', async () => (await pushed(client, 'jobs', `value ${count}`)) === null);
   count++;

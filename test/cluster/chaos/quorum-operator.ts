@@ -14,7 +14,7 @@ const ZONES = ['a', 'b', 'c'];
  * meanwhile. The first nodes of the cluster always stay voters; others come and go, and suffer what all nodes do.
  */
 export class QuorumOperator {
-  /** Changes of what a write needs, and of members, that were carried out. */
+  /** Changes of what a write needs, and of members, that were executed. */
   settings = 0;
   moves = 0;
   /** How often the command said no, by what it said. */
@@ -42,10 +42,10 @@ export class QuorumOperator {
   /** Puts the voters into zones, adds one more, and continues from then on until `finish`. */
   async start(): Promise<void> {
     const zones = this.#cluster.nodes.map(({ id }) => `${id}=${ZONES[id % ZONES.length]!}`);
-    await this.#insist(['set', '--zone', zones.join(','), '--copies', '2', '--zones', '2']);
+    await this.#retry(['set', '--zone', zones.join(','), '--copies', '2', '--zones', '2']);
     this.#newcomer = await this.#cluster.add(this.#args);
-    await this.#insist(this.#addition(this.#newcomer));
-    this.#work = this.#goOn();
+    await this.#retry(this.#addition(this.#newcomer));
+    this.#work = this.#keepChanging();
     // `finish` waits for it, and fails with it.
     this.#work.catch(() => {});
   }
@@ -54,12 +54,12 @@ export class QuorumOperator {
   async finish(): Promise<void> {
     this.#isOver = true;
     await this.#work;
-    await this.#insist(['set', '--copies', 'majority', '--zones', '1']);
+    await this.#retry(['set', '--copies', 'majority', '--zones', '1']);
     const node = this.#newcomer;
     if (node !== null && !(await this.#isMember(node))) await this.#cluster.remove(node);
   }
 
-  async #goOn(): Promise<void> {
+  async #keepChanging(): Promise<void> {
     while (!this.#isOver) {
       await pause(this.#random.below(100));
       if (this.#random.next() < 0.5) await this.#set();
@@ -121,7 +121,7 @@ export class QuorumOperator {
     return cordwood(['member', ...args, '--timeout', `${CHANGE_MS}ms`, '--addr', addr]);
   }
 
-  async #insist(args: readonly string[]): Promise<void> {
+  async #retry(args: readonly string[]): Promise<void> {
     let last = '';
     await until(
       () => `cordwood member ${args.join(' ')}: ${last}`,

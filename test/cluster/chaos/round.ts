@@ -13,7 +13,7 @@ export interface RoundOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly durationMs: number;
-  /** The storm goes on until so many operations were answered: on a slow host, restarts take most of its time. */
+  /** The storm continues until so many operations were answered: on a slow host, restarts take most of its time. */
   readonly minDone?: number;
   /** Default: all that can be done to processes. */
   readonly deeds?: readonly Deed[];

@@ -63,7 +63,7 @@ t.test('a backup under load', async (t) => {
 t.test('two backups to one file: the one that is turned away leaves the other alone', async (t) => {
   const bytes = readFileSync(file);
   const target = path.join(testDir(t), 'stacks');
-  let goOn = (): void => {};
+  let resume = (): void => {};
   let begun = (): void => {};
   const begins = new Promise<void>((resolve) => (begun = resolve));
   // A node that takes its time over the first backup, and makes no second one meanwhile.
@@ -75,7 +75,7 @@ t.test('two backups to one file: the one that is turned away leaves the other al
       return;
     }
     response.write(bytes.subarray(0, 100));
-    goOn = () => response.end(bytes.subarray(100));
+    resume = () => response.end(bytes.subarray(100));
     begun();
   });
   await new Promise<void>((resolve) => slow.listen(0, '127.0.0.1', resolve));
@@ -83,7 +83,7 @@ t.test('two backups to one file: the one that is turned away leaves the other al
   const first = cordwood(['backup', target, '--addr', addr]);
   await begins;
   t.match(await cordwood(['backup', target, '--addr', addr]), { code: 3, stderr: /BUSY/ });
-  goOn();
+  resume();
   // The first command reports its progress if the second one takes long to start.
   t.match(await first, { code: 0, stderr: /^(receiving a backup from \S+ \d+ MiB\n)*$/ });
   t.strictSame(readdirSync(path.dirname(target)), ['stacks']);
@@ -142,7 +142,11 @@ t.test('three directories made one by one are one new cluster with the same stac
   }
   t.match(await cordwood(['restore', file, ...target(1)]), { code: 3, stderr: /^cordwood: NOT_EMPTY / });
   const all = await cordwood(['restore', file, '--data', dir, '--cluster', peers]);
-  t.match(all, { code: 3, stderr: /NOT_EMPTY .*--id N --data/ }, 'how to go on where a try was broken off');
+  t.match(
+    all,
+    { code: 3, stderr: /NOT_EMPTY .*--id N --data/ },
+    'how to continue where a try was broken off',
+  );
 
   await Promise.all(cluster.nodes.map((node) => node.kill()));
   const nodes = cluster.nodes.map(
@@ -164,7 +168,7 @@ t.test('three directories made one by one are one new cluster with the same stac
     await fresh.stack('s').popMany(COUNT),
     Array.from({ length: COUNT }, (_, i) => COUNT - 1 - i),
   );
-  t.equal(await fresh.stack('s').push('goes on'), 1);
+  t.equal(await fresh.stack('s').push('continues'), 1);
   // Its session would be somebody else's here.
   await t.rejects(client.stack('s').push('from the past', { timeoutMs: 300 }), { name: 'CordwoodError' });
 
@@ -185,7 +189,7 @@ t.test('three directories made one by one are one new cluster with the same stac
   t.equal(await fresh.stack('s').size(), 1, 'after a crash it is all there');
 
   await t.test(
-    'one whose snapshot rots, and with it who the members are, is mended by the others',
+    'one whose snapshot rots, and with it who the members are, is repaired by the others',
     async (t) => {
       const snapshots = path.join(two.dataDir, 'snapshots');
       const snapshot = path.join(snapshots, readdirSync(snapshots)[0]!);

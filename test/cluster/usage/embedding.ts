@@ -28,7 +28,7 @@ function run(
   cwd: string,
   timeout = 120_000,
 ): { code: number | null; out: string; err: string } {
-  // A program that does not end by itself is what this looks for.
+  // A program that does not end on its own is what this looks for.
   const { status, stdout, stderr } = spawnSync(program, args, { cwd, encoding: 'utf8', timeout });
   return { code: status, out: stdout, err: stderr };
 }
@@ -86,7 +86,7 @@ t.test('installed in an empty project', { timeout }, async (t) => {
     writeFileSync(path.join(project, `example-${i}.js`), code);
     for (const round of ['first', 'second']) {
       const { code: exit, out, err } = run(process.execPath, [`example-${i}.js`], project);
-      t.equal(exit, 0, `example ${i}, ${round} run, ends by itself: ${err}`);
+      t.equal(exit, 0, `example ${i}, ${round} run, ends on its own: ${err}`);
       t.equal(err, '', 'nothing is printed unless a logger is given');
       // What the comments promise; a second run continues from the first.
       const promised = [...code.matchAll(/console\.log\(.*\/\/ (.*)$/gm)].map((match) => match[1]!);

@@ -86,7 +86,7 @@ t.test('no job is lost, and none is finished by two', async (t) => {
   await until('another one to take its job', () => times('begins') > 1);
   frozen.child.kill('SIGCONT');
   const seen = said().length;
-  await until('work to go on', () => said().length > seen + 6);
+  await until('work to continue', () => said().length > seen + 6);
 
   // The leader dies, perhaps in the middle of a job.
   const { leader } = said().findLast((each) => each.leader > 0)!;

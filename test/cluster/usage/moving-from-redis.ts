@@ -122,7 +122,7 @@ async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv, earlie
   t.strictSame(logins, [201, 201, 201, 201, 429, 429]);
   for (const socket of sockets) socket.close();
   for (const { child } of apps) child.kill('SIGTERM');
-  for (const { finished } of apps) t.match(await finished, { code: 0 }, 'it ends by itself');
+  for (const { finished } of apps) t.match(await finished, { code: 0 }, 'it ends on its own');
 }
 
 t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async (t) => {

@@ -48,7 +48,7 @@ t.test('a parent with a channel is not a supervisor', async (t) => {
     child.send(message);
   t.ok(await serves(), 'it takes no orders');
   child.disconnect();
-  t.ok(await serves(), 'it goes on without that parent');
+  t.ok(await serves(), 'it continues without that parent');
   t.strictSame(await stop(), [0, null]);
 });
 

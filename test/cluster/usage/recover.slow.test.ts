@@ -1,4 +1,4 @@
-// A majority of the nodes is lost for good: what is left becomes a new cluster, which the lost cannot join.
+// A majority of the nodes is lost permanently: what is left becomes a new cluster, which the lost cannot join.
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
@@ -77,7 +77,7 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
     await fresh.stack('s').popMany(COUNT),
     Array.from({ length: COUNT }, (_, i) => COUNT - 1 - i),
   );
-  t.equal(await fresh.stack('s').push('goes on'), 1);
+  t.equal(await fresh.stack('s').push('continues'), 1);
   t.strictSame((await alone.status())!.config.voters, [1]);
 
   // A lost node is found again, and told where the new one is.

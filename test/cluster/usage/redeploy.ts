@@ -21,7 +21,7 @@ const cluster = await TestCluster.start(t);
 const client = await cluster.client();
 const order = client.workflow('order');
 const effects = path.join(cluster.dir, 'effects');
-const insist = <T>(call: () => Promise<T>): Promise<T> => retry(systemRuntime, undefined, call);
+const untilAnswered = <T>(call: () => Promise<T>): Promise<T> => retry(systemRuntime, undefined, call);
 
 const started: Running[] = [];
 function startWorker(release: number): Running {
@@ -51,9 +51,9 @@ t.test('every order ends, and each of its transactions has happened once', async
   const place = async (): Promise<string> => {
     const id = `order-${ids.length}`;
     ids.push(id);
-    await insist(() => order.start(null, { id }));
+    await untilAnswered(() => order.start(null, { id }));
     const send = (): Promise<void> => order.send(id, 'packed', `box of ${id}`, { idempotencyKey: 'packed' });
-    sends.push(pause(Math.random() * 1000).then(() => insist(send)));
+    sends.push(pause(Math.random() * 1000).then(() => untilAnswered(send)));
     return id;
   };
   /** Lets an event happen while steps are running. */
@@ -61,7 +61,7 @@ t.test('every order ends, and each of its transactions has happened once', async
     const [first] = await Promise.all(Array.from({ length: ORDERS }, place));
     await until(
       () => `a step of ${first}; the workers say: ${started.map((worker) => worker.stderr()).join()}`,
-      async () => (await insist(() => order.inspect(first!)))!.steps.length > 0,
+      async () => (await untilAnswered(() => order.inspect(first!)))!.steps.length > 0,
     );
     await Promise.all([event(), ...Array.from({ length: ORDERS }, place)]);
     t.pass(`${ids.length} orders are placed`);

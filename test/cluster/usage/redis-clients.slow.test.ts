@@ -88,7 +88,7 @@ except redis.ResponseError: print(r.llen("py"))`;
   t.match(await run(python, ['-c', program]), { stdout: "[2, 2, 'b']\npy a 1\n0\n" });
 });
 
-t.test('ioredis goes on at another node, and commands with keys run once', async (t) => {
+t.test('ioredis continues at another node, and commands with keys run once', async (t) => {
   const leader = await cluster.leader();
   let next = cluster.nodes.indexOf(leader);
   const redis: Redis = new Redis({

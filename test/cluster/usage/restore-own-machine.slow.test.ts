@@ -53,7 +53,7 @@ t.test('the state comes back, and nobody is told to run it with the command', as
   await second.close();
 });
 
-t.test('features stay active in a cluster made from a backup, and revisions go on', async (t) => {
+t.test('features stay active in a cluster made from a backup, and revisions continue', async (t) => {
   const dir = testDir(t);
   const backup = path.join(dir, 'notes.backup');
   const notes = (): StateMachine => combine({ name: 'diary', parts: [new Notes()] });

@@ -169,7 +169,7 @@ t.test(
       timeoutMs: 60_000,
     });
     t.teardown(() => operator.close());
-    // A failure of the past, which new addresses must not bring back.
+    // A failure of the past, which new addresses must not revive.
     const old = operator.queue('old');
     await old.push(1);
     await (await old.take())!.fail('long ago', { final: true });
@@ -181,7 +181,7 @@ t.test(
     );
     const [shop, blog] = apps.map((app) => new Load(app)) as [Load, Load];
     t.teardown(() => Promise.all([shop.stop(), blog.stop()]));
-    const goOn = (): Promise<unknown> => Promise.all([shop.progress(), blog.progress()]);
+    const progress = (): Promise<unknown> => Promise.all([shop.progress(), blog.progress()]);
     const reload = async (): Promise<void> => {
       auth.write();
       for (const { url } of cluster.nodes) {
@@ -200,7 +200,7 @@ t.test(
         );
         return leaders.some(({ instance }) => cluster.addresses.includes(instance!));
       });
-    await Promise.all([goOn(), untilScraped()]);
+    await Promise.all([progress(), untilScraped()]);
     // Not `increase` of Prometheus: a node that replays its log counts the failures of the test before again.
     const failedAttempts = async (): Promise<string[]> => {
       const text = await (await fetch(`${(await cluster.settled()).url}/metrics`)).text();
@@ -217,7 +217,7 @@ t.test(
     for (const [i, name] of names.entries()) fs.writeFileSync(tokenFileOf(name), newTokens[i]!);
     for (const name of names) auth.users[name]!.tokens.shift();
     await reload();
-    await goOn();
+    await progress();
 
     t.comment("the shop's token is narrowed to what it needs, and gets a rate");
     Object.assign(auth.users['shop']!, {
@@ -232,7 +232,7 @@ t.test(
       ],
     });
     await reload();
-    await goOn();
+    await progress();
     t.strictSame(shop.failures, [], 'the shop has noticed none of that');
 
     t.comment("the shop's quota fills up");
@@ -250,7 +250,7 @@ t.test(
       until('refusals', () => shop.failures.length > 0),
     ]);
     await operator.stack('ballast').drop();
-    await goOn();
+    await progress();
     const refused = shop.failures.length;
 
     t.comment('all nodes restart with new addresses');
@@ -260,7 +260,7 @@ t.test(
       node.start();
       await cluster.settled();
       prometheus.discover();
-      await goOn();
+      await progress();
     }
     await untilScraped();
     await Promise.all([shop.stop(), blog.stop()]);

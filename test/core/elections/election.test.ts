@@ -15,11 +15,11 @@ function candidate(): { trio: Trio; helps(): boolean } {
   trio.turn(1);
   const helps = (): boolean => {
     trio.queue = [];
-    const question: Message = {
+    const query: Message = {
       ...{ kind: 'voteRequest', term: 2, pre: true },
       ...{ lastIndex: 0, lastTerm: 0, transfer: false },
     } as const;
-    one.receive(2, question);
+    one.receive(2, query);
     trio.turn(1);
     const [answer] = trio.queue.filter(({ to, message }) => to === 2 && message.kind === 'voteResponse');
     return (answer?.message as { granted: boolean }).granted;

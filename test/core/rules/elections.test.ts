@@ -225,7 +225,7 @@ rule('a leader has handed over', {
   },
 });
 
-rule('a transfer goes on', {
+rule('a transfer continues', {
   given: () =>
     new LoneCore()
       .lead()

@@ -61,7 +61,7 @@ for (const [kind, start] of Object.entries({
     t.match(settled(n.report(3)), { kind: /rebuild|unmark/ }, 'until the other node is certain');
   });
 
-  rule(`a node with ${kind} is in doubt by itself`, {
+  rule(`a node with ${kind} is in doubt for that reason alone`, {
     holds: (n) => n.report(1).report(3).step()?.kind === 'inDoubt',
     yes: { 'as the only voter': () => start({ config: { ...THREE, voters: [2] } }) },
     no: {

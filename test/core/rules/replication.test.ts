@@ -46,7 +46,7 @@ rule('term and vote are durable', {
   },
 });
 
-rule('the log may acknowledge a write by itself', {
+rule('the log may acknowledge a write automatically', {
   given: () => new LoneCore().follow(),
   holds: (n) => n.core.drain().persist!.ack !== null,
   yes: {

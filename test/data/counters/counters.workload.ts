@@ -74,7 +74,7 @@ const manyKeys: Workload = {
         const addOnce = async (): Promise<void> => {
           const idempotencyKey = program.unique();
           sent++;
-          await program.insist(() => counter.add(1, { idempotencyKey }));
+          await program.retry(() => counter.add(1, { idempotencyKey }));
           acknowledged++;
         };
         // With a tiny cache each key rewrites whole pages, and the simulated disks would hold gigabytes of them.
@@ -84,8 +84,8 @@ const manyKeys: Workload = {
           await addOnce();
           if (sent < keys) await Promise.all(Array.from({ length: burst }, addOnce));
           // Adding to a counter that exists passes also while the memory is full, so it would not show that.
-          await program.insist(() => client.counter('new').add());
-          await program.insist(() => client.counter('new').delete());
+          await program.retry(() => client.counter('new').add());
+          await program.retry(() => client.counter('new').delete());
           program.progress();
         });
       },
@@ -123,8 +123,8 @@ const advancedIds: Workload = {
       let [revision, jobId] = [0, 0];
       await program.repeat(async () => {
         const next = [
-          await program.insist(() => client.map('m').put('k', 1)),
-          await program.insist(() => client.queue('q').push(1)),
+          await program.retry(() => client.map('m').put('k', 1)),
+          await program.retry(() => client.queue('q').push(1)),
         ] as const;
         assert(next[0] > revision && next[1] > jobId, `${next.join()} came after ${revision},${jobId}`);
         [revision, jobId] = next;
@@ -132,10 +132,10 @@ const advancedIds: Workload = {
           const isRecorded = client.partCalls.level('engine') >= SKIPPED_REVISIONS_LEVEL;
           // Both replicas advance to round numbers, so neither is ever given the revision before such a number.
           [revision, jobId] = [revision - (revision % 1000) + 2000, jobId + 100];
-          await program.insist(() =>
+          await program.retry(() =>
             tryOn(client, Counters.advanceIds, { name: IMPORT_PREFIX, revision, jobId }),
           );
-          if (isRecorded) await program.insist(() => assertSkipped(client, revision - 1));
+          if (isRecorded) await program.retry(() => assertSkipped(client, revision - 1));
         }
         program.progress();
       });

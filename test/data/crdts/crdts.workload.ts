@@ -36,7 +36,7 @@ const changes: Workload = {
         };
         // Both programs make this request again and again. If it ran a second time, it would remove the members.
         const dropOnce = (): Promise<void> =>
-          program.insist(() => onOneNode(merged.set('s').drop({ idempotencyKey: 'first drop' })));
+          program.retry(() => onOneNode(merged.set('s').drop({ idempotencyKey: 'first drop' })));
         await dropOnce();
         await program.repeat(count, insert, dropOnce);
       },

@@ -21,7 +21,7 @@ class Holders {
   }
 }
 
-/** The claims of programs that were killed end by themselves. */
+/** The claims of programs that were killed end automatically. */
 async function verify(program: Program): Promise<void> {
   const client = await program.connect();
   while ((await client.locks().next()).done !== true) await program.pause();
@@ -35,7 +35,7 @@ const library: Workload = {
     return {
       async main(program) {
         const client = await program.connect();
-        const own = await program.insist(() => client.lock(program.name).acquire());
+        const own = await program.retry(() => client.lock(program.name).acquire());
         const takeTurn = async (): Promise<void> => {
           const result = await program.attempt(() => client.lock('l').acquire());
           if (result.outcome !== 'applied') return;
@@ -80,12 +80,12 @@ const raw = (name: RawApiName): Workload => ({
         await program.repeat(async () => {
           const owner = program.unique();
           const askedMs = program.nowMs;
-          const token = await program.insist(() => unless('CONFLICT', api.send(acquire(owner))));
+          const token = await program.retry(() => unless('CONFLICT', api.send(acquire(owner))));
           if (token === undefined) return;
           const belief = holders.granted(program, token, askedMs + TTL_MS / 2 - program.nowMs);
           await sleep(program.rng.between(0, 50));
           belief.untilMs = 0;
-          await program.insist(() => api.send(release(owner)));
+          await program.retry(() => api.send(release(owner)));
         });
       },
       verify,

@@ -20,7 +20,7 @@ const compareAndSet: Workload = {
         const map = client.map<number>('m');
         const increment = async (): Promise<void> => {
           const floor = highest;
-          const { value = 0, revision = 0 } = (await program.insist(() => map.entry('count'))) ?? {};
+          const { value = 0, revision = 0 } = (await program.retry(() => map.entry('count'))) ?? {};
           assert(value >= floor, `a read shows ${value} after ${floor} was acknowledged`);
           const conditions = [{ key: 'count', revision }];
           const changes = (item: string) => [
@@ -67,17 +67,17 @@ const registry: Workload = {
   create: () => ({
     async main(program) {
       const map = (await program.connect()).map('services');
-      const kept = await program.insist(() => map.keep(program.name, 'here'));
+      const kept = await program.retry(() => map.keep(program.name, 'here'));
       await program.repeat(async () => {
         kept.signal.throwIfAborted();
-        if ((await program.insist(() => map.get(program.name))) !== undefined) program.progress();
+        if ((await program.retry(() => map.get(program.name))) !== undefined) program.progress();
         else assert(program.costs.endsLeases, `the entry of ${program.name} has ended while it was kept`);
       });
       await kept.release();
     },
     async verify(program) {
       const map = (await program.connect()).map('services');
-      // Those of programs that were killed end by themselves.
+      // Those of programs that were killed end automatically.
       while ((await map.count()) > 0) await program.pause();
     },
   }),
@@ -92,11 +92,11 @@ const codes: Workload = {
       const map = client.map('codes');
       await program.repeat(async () => {
         const key = program.unique();
-        await program.insist(() => map.put(key, 1, { ttlMs: CODE_TTL_MS }));
+        await program.retry(() => map.put(key, 1, { ttlMs: CODE_TTL_MS }));
         const putMs = program.nowMs;
         for (;;) {
           const isOver = program.nowMs > putMs + 2 * CODE_TTL_MS && program.costs.stopsExpiry !== true;
-          if ((await program.insist(() => map.get(key))) === undefined) break;
+          if ((await program.retry(() => map.get(key))) === undefined) break;
           assert(!isOver, `${key} is read ${program.nowMs - putMs} ms after it was put`);
           await program.pause();
         }

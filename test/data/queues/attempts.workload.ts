@@ -95,7 +95,7 @@ const oracle = (kind: Kind): Workload => ({
       async main(program) {
         const client = await program.connect();
         const queue = client.queue<string>('q');
-        await program.insist(() => queue.pushMany(backlog, { ...ONCE, idempotencyKey: 'backlog' }));
+        await program.retry(() => queue.pushMany(backlog, { ...ONCE, idempotencyKey: 'backlog' }));
         const key = kind.debounces === true ? program.unique() : undefined;
         const options = { ...ONCE, priority: 1, key, debounce: kind.debounces };
         await Promise.all([
@@ -121,7 +121,7 @@ const oracle = (kind: Kind): Workload => ({
         const failed = new Set<string>();
         for await (const { value, reason } of queue.failed()) {
           const hasDied = program.costs.killsPrograms === true && reason.includes('the lease ended');
-          assert(value === POISON || hasDied, `${value} has failed for good: ${reason}`);
+          assert(value === POISON || hasDied, `${value} has failed permanently: ${reason}`);
           assert(told.has(value), `onFailed has not heard of ${value}`);
           failed.add(value);
         }

@@ -13,8 +13,8 @@ const monitoring: Workload = {
         await program.repeat(async () => {
           const idempotencyKey = program.unique();
           sent.asked++;
-          await program.insist(() => queue.push(0, { idempotencyKey }));
-          const { queues } = await program.insist(() => client.admin.work({ search: 'unserved' }));
+          await program.retry(() => queue.push(0, { idempotencyKey }));
+          const { queues } = await program.retry(() => client.admin.work({ search: 'unserved' }));
           for (const { jobs } of queues)
             assert(jobs.waiting <= sent.asked, `${jobs.waiting} jobs of ${sent.asked}`);
           program.progress();

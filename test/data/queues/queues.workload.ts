@@ -14,7 +14,7 @@ import { Ledger } from '../../sim/pairs/ledger.ts';
 import { type Program, unless } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
-/** Works off what is left. No job may be lost, or have failed for good. */
+/** Works off what is left. No job may be lost, or have failed permanently. */
 async function drain(
   program: Program,
   ledger: Ledger | null,
@@ -30,7 +30,7 @@ async function drain(
     await job.finish(job.value);
   }
   for await (const { value, reason } of queue.failed())
-    assert.fail(`${value} has failed for good: ${reason}`);
+    assert.fail(`${value} has failed permanently: ${reason}`);
   ledger?.check();
   await queue.drop();
 }
@@ -58,7 +58,7 @@ const workers: Workload = {
         const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
         const run = async (value: string): Promise<void> => {
           const id = await queue.push(value, { keepResultMs: 3_600_000 });
-          const result = await program.insist(() => unless('ABORTED', queue.result(id, { signal })));
+          const result = await program.retry(() => unless('ABORTED', queue.result(id, { signal })));
           assert.equal(result ?? value, value, 'the result of another job');
         };
         await Promise.all([
@@ -93,7 +93,7 @@ const bursts: Workload = {
       async main(program) {
         const queue = (await program.connect()).queue<string>('q');
         const { stopping: signal, rng } = program;
-        await program.insist(() => queue.set({ groupMaxTaken: 1 }));
+        await program.retry(() => queue.set({ groupMaxTaken: 1 }));
         const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
         const send = (group?: string): Promise<unknown> =>
           ledger.send(program, (value) => queue.push(value, { group }));
@@ -173,7 +173,7 @@ const debounced: Workload = {
             'BAD_COMMAND',
             queue.resume().then(() => true as const),
           );
-        while ((await program.insist(isUpgraded)) === undefined) await sleep(200);
+        while ((await program.retry(isUpgraded)) === undefined) await sleep(200);
         const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
         const save = async (): Promise<void> => {
           const version = ++versions;
@@ -249,7 +249,7 @@ const raw = (name: RawApiName): Workload => ({
           if (program.costs.endsLeases === true) ledger.receive(program, job.value, true);
           else begin(program, job.value);
           const key = program.unique();
-          const isDone = await program.insist(() => unless('CONFLICT', api.send(ack(job), key)));
+          const isDone = await program.retry(() => unless('CONFLICT', api.send(ack(job), key)));
           if (isDone === true) acknowledged.add(job.value);
           else assert(program.costs.endsLeases, `the lease of ${job.value} has ended`);
         };
@@ -304,7 +304,7 @@ const scheduled = (name: string, periodMs: number, declare: Declare): Workload =
         for (const [i, atMs] of startsMs.slice(2).entries())
           assert(atMs - startsMs[i]! > 0.9 * periodMs, `three runs within one period, at ${atMs} ms`);
         const queue = (await program.connect()).queue('cron:c');
-        assert.equal((await queue.status())?.failed, 0, 'runs have failed for good');
+        assert.equal((await queue.status())?.failed, 0, 'runs have failed permanently');
         await queue.drop();
       },
     };
@@ -312,14 +312,14 @@ const scheduled = (name: string, periodMs: number, declare: Declare): Workload =
 });
 
 const cron = scheduled('cron', 60_000, async (program, client, work, onError) => {
-  const job = await program.insist(() => client.cron('* * * * *', { name: 'c', onError }, work));
+  const job = await program.retry(() => client.cron('* * * * *', { name: 'c', onError }, work));
   await program.stopped();
   await job.stop();
 });
 
 const intervals = scheduled('queues: schedules', 500, async (program, client, work, onError) => {
   const queue = client.queue<null>('cron:c');
-  await program.insist(() => queue.schedule('s', { everyMs: 500 }, null));
+  await program.retry(() => queue.schedule('s', { everyMs: 500 }, null));
   await queue.work(work, { onError, signal: program.stopping });
 });
 

@@ -287,7 +287,7 @@ const history: Workload = {
         const bound = { maxSize: 8, dropOldest: true };
         const once = <T>(call: (options: { idempotencyKey: string }) => Promise<T>): Promise<T> => {
           const idempotencyKey = program.unique();
-          return program.insist(() => call({ idempotencyKey }));
+          return program.retry(() => call({ idempotencyKey }));
         };
         const move = async (from: typeof done, to: typeof done): Promise<void> => {
           assert.equal(await once((key) => from.stack.move(to.stack, key)), from.values[0]);

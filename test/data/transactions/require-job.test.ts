@@ -1,5 +1,5 @@
 // @shares-process
-// `tx.requireJob` fences a worker that goes on with its job.
+// `tx.requireJob` fences a worker that continues with its job.
 import t from '../../support/tap.ts';
 import type { Job } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';

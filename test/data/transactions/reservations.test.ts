@@ -92,7 +92,7 @@ t.test('timers wait for a ticket, also after a restore, and never for longer tha
   run.timeMs = timeMs;
   t.equal(lateMs(), 900);
   run.run(TransactionOp.commit, [], [], true, 7);
-  t.equal(lateMs(), 0, 'they go on when it ends');
+  t.equal(lateMs(), 0, 'they continue when it ends');
   for (let ticket = 1; ticket < 30; ticket++, run.timeMs += 100) {
     lose(ticket);
     t.ok(lateMs() <= 1000);

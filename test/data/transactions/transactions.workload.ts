@@ -15,7 +15,7 @@ const shop: Workload = {
         const client = await program.connect();
         // A program that has transactions is told that it must wait for the end of an upgrade.
         const probe = (tx: Transaction): void => tx.map('stock').delete('pear');
-        await program.insist(() => client.transaction(probe));
+        await program.retry(() => client.transaction(probe));
         const order = async (tx: Transaction): Promise<string> => {
           const left = (await tx.map<number>('stock').get('apple')) ?? APPLES;
           const id = randomUUID();
@@ -26,9 +26,9 @@ const shop: Workload = {
         };
         const buy = async (): Promise<void> => {
           const options = { idempotencyKey: program.unique() };
-          const id = await program.insist(() => client.transaction(order, options));
+          const id = await program.retry(() => client.transaction(order, options));
           answered.add(id);
-          assert.equal(await program.insist(() => client.transaction(order, options)), id);
+          assert.equal(await program.retry(() => client.transaction(order, options)), id);
           program.progress();
         };
         const mailing = client.queue<string>('mail').work(
@@ -90,9 +90,9 @@ const reports: Workload = {
           tx.counter('vault').add(-2);
         };
         await Promise.all([
-          program.repeat(() => program.insist(() => client.transaction(transfer))),
+          program.repeat(() => program.retry(() => client.transaction(transfer))),
           program.repeat(async () => {
-            assert.equal(await program.insist(() => client.transaction(report)), 0);
+            assert.equal(await program.retry(() => client.transaction(report)), 0);
             program.progress();
           }),
         ]);
@@ -127,18 +127,18 @@ const inbox: Workload = {
       async main(program) {
         const [client, rival] = [await program.connect(), await program.connect()];
         // A node without transactions would remember its refusal under the key.
-        await program.insist(() => client.transaction((tx) => tx.map('inbox').delete('none')));
+        await program.retry(() => client.transaction((tx) => tx.map('inbox').delete('none')));
         const add = async (): Promise<void> => {
           const key = program.unique();
           const put = (tx: Transaction): void => {
             tx.map('inbox').put(key, 1);
             tx.map('notices').put(key, 1, { ttlMs: 200 });
           };
-          await program.insist(() => client.transaction(put, { idempotencyKey: key }));
+          await program.retry(() => client.transaction(put, { idempotencyKey: key }));
           added.add(key);
         };
         const takeWith = async (taker: typeof client): Promise<void> => {
-          await program.insist(() => taker.transaction(take));
+          await program.retry(() => taker.transaction(take));
           program.progress();
         };
         await program.repeat(

@@ -27,7 +27,7 @@ t.test('a message goes to all who listen, in order, and is kept for nobody', asy
   t.match(second.signal.reason, { code: 'CLOSED' });
 });
 
-t.test('a subscriber that has missed messages is told so, and goes on', async (t) => {
+t.test('a subscriber that has missed messages is told so, and continues', async (t) => {
   const machine = combine({ name: 'small', parts: [new MapPart({ recentBytes: 64 << 10 })] });
   const { client } = await startTestNode({ machine, after: (close) => t.teardown(close) });
   const news = client.topic<string>('news');

@@ -65,12 +65,12 @@ const budget: Workload = {
       async main(program) {
         const client = await program.connect();
         const pages = client.cache<string>('b', options);
-        await program.insist(() => client.map('cache:b2').put(program.name, 1));
+        await program.retry(() => client.map('cache:b2').put(program.name, 1));
         kept.push(program.name);
         await program.repeat(async () => {
           const key = program.unique();
           if ((await program.attempt(() => pages.set(key, pageOf(key)))).outcome !== 'applied') return;
-          assert([pageOf(key), undefined].includes(await program.insist(() => pages.get(key))));
+          assert([pageOf(key), undefined].includes(await program.retry(() => pages.get(key))));
           program.progress();
         });
       },
@@ -140,7 +140,7 @@ const topics: Workload = {
           ledger.receive(program, message, true);
         };
         const onMissed = (): void => program.fail(new Error(`${program.name} has missed messages`));
-        const subscription = await program.insist(() => topic.subscribe(onMessage, { onMissed }));
+        const subscription = await program.retry(() => topic.subscribe(onMessage, { onMissed }));
         const sinceMs = program.nowMs;
         await program.repeat(() =>
           ledger.send(program, async (message) => {
@@ -194,7 +194,7 @@ const directMessages: Workload = {
           if (sender !== program.name) program.progress();
         };
         const onMissed = (): void => void (missedMs = program.nowMs);
-        const subscription = await program.insist(() => topic.subscribe(onMessage, { onMissed }));
+        const subscription = await program.retry(() => topic.subscribe(onMessage, { onMissed }));
         const sinceMs = program.nowMs;
         let next = 0;
         const publish = async (): Promise<void> => {

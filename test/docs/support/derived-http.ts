@@ -202,7 +202,7 @@ function responsesOf(served: readonly Served[]): Json {
     },
   };
   const isWrite = right === 'write';
-  // The machine of the queues says by itself what it misses, and why it refuses.
+  // The machine of the queues itself says what it misses, and why it refuses.
   const isQueue = table.name === 'queue';
   const mayConflict =
     some(({ conflict, takes }) => conflict ?? takes.some(({ name }) => name.startsWith('if'))) ||

@@ -72,7 +72,7 @@ export class Workplace {
     return this.#finish('bash', ['-o', 'pipefail', '-c', line]);
   }
 
-  /** Runs a module to its end, which must come by itself. */
+  /** Runs a module to its end, which must come on its own. */
   module(code: string, args: readonly string[] = []): Promise<Finished> {
     return this.#finish(process.execPath, [this.#write(code), ...args]);
   }

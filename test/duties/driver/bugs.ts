@@ -158,7 +158,7 @@ export const driverBugs: readonly PlantedBug[] = [
       '...log.recovery,',
     ],
   }),
-  ...bugsIn('members', 'node/repair/log/entry-questions', {
+  ...bugsIn('members', 'node/repair/log/entry-queries', {
     'nodes that were only met are not asked': [', ...met]', ']'],
     'members in the damaged part are not asked': ['...(log.recovery.ending?.members ?? []),', ''],
     'only voters are asked': ['...members.map(({ id }) => id)', '...registry.config.voters'],
@@ -169,7 +169,7 @@ export const driverBugs: readonly PlantedBug[] = [
       'core.recover([...this.#deps.registry.connected])',
     ],
   }),
-  ...bugsIn('reports', 'node/repair/log/entry-questions', {
+  ...bugsIn('reports', 'node/repair/log/entry-queries', {
     'an answer to an earlier process fits': ['this.#token ?? runtime.random()', 'this.#token ?? 0'],
     'an answer of another peer fits': ['asked?.peer !== from', 'asked === undefined'],
     'every reported end counts as certain': [
@@ -225,7 +225,7 @@ export const driverBugs: readonly PlantedBug[] = [
   ...bugsIn('rewind', 'node/snapshots/log-compaction', {
     'the log is compacted during a rewind': ['if (core.installing &&', 'if (false &&'],
   }),
-  ...bugsIn('rewind', 'node/repair/heal/rewind', {
+  ...bugsIn('rewind', 'node/repair/pages/rewind', {
     'a node in quarantine rewinds': ['core.quarantined || index', 'index'],
   }),
   ...bugsIn('transfer', 'node/snapshots/snapshot-transfers', {

@@ -40,10 +40,10 @@ export class DutyWatch {
   /** The last report of the log. */
   reported: readonly [ticket: number, acked: number] = [0, 0];
   /** The number of requests to the log whose answers have not reached the node. */
-  readonly pending: Record<'read' | 'offer' | 'mend' | 'setQuarantine', number> = {
+  readonly pending: Record<'read' | 'offer' | 'rebuild' | 'setQuarantine', number> = {
     read: 0,
     offer: 0,
-    mend: 0,
+    rebuild: 0,
     setQuarantine: 0,
   };
   /** The frame that the node is handling. */
@@ -218,9 +218,9 @@ export class DutyWatch {
       );
       return (step = recover(members));
     };
-    before(log, 'mend', ({ end }) => {
+    before(log, 'rebuild', ({ end }) => {
       this.#must(
-        this.pending.mend === 0 && core.state.quarantine?.keepsLog === true,
+        this.pending.rebuild === 0 && core.state.quarantine?.keepsLog === true,
         'a log is rebuilt that the core does not keep',
       );
       this.#must(
@@ -229,7 +229,7 @@ export class DutyWatch {
       );
     });
     for (const name of ['keepDamagedLog', 'abandonRepair'] as const)
-      before(core, name, () => this.#must(this.pending.mend === 0, `${name} is called during a rebuild`));
+      before(core, name, () => this.#must(this.pending.rebuild === 0, `${name} is called during a rebuild`));
     before(log, 'setQuarantine', () =>
       this.#must(this.pending.setQuarantine === 0, 'two changes of the mark overlap'),
     );

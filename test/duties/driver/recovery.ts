@@ -46,14 +46,14 @@ const LOSSES = {
   'vote file': (rig: Rig) => rig.restart('kill', loseVotes),
 };
 
-const questions = (rig: Rig, to: NodeId): EntriesQuestion[] =>
+const queries = (rig: Rig, to: NodeId): EntriesQuestion[] =>
   rig.frames(PeerKind.entriesQuestion, decodeEntriesQuestion, to);
 
-/** Answers the latest question to `peer`, as a node with this log does. */
+/** Answers the latest query to `peer`, as a node with this log does. */
 function answer(rig: Rig, peer: NodeId, log: History, fields: Partial<EntriesAnswer> = {}): Rig {
-  const question = questions(rig, peer).at(-1);
-  if (question === undefined) return rig;
-  const { token, first, last } = question;
+  const query = queries(rig, peer).at(-1);
+  if (query === undefined) return rig;
+  const { token, first, last } = query;
   const end = entryOf(log);
   const copies = last === 0 ? [] : copiesOf(log, first, last);
   return rig.frame(
@@ -80,7 +80,7 @@ function refetch(rig: Rig, term: Term, index: Index): Rig {
   return lost === undefined ? rig : rig.receive(2, { kind: 'refetch', term, nonce: lost.nonce, index });
 }
 
-/** Lets node 2 lead, and answer no questions, for longer than the node waits for those. */
+/** Lets node 2 lead, and answer no queries, for longer than the node waits for those. */
 async function leadWith(rig: Rig, log: History, last = log.length): Promise<void> {
   const { term, index } = entryOf(log);
   for (
@@ -296,13 +296,13 @@ export const recoveryCases: readonly DutyCase[] = [
         assert.deepEqual([end, isExact], expected);
       }
     },
-    async 'an answer counts only for the process and the peer of its question'() {
+    async 'an answer counts only for the process and the peer of its query'() {
       const earlier = await LOSSES['vote file'](await Rig.following(LOG));
       await earlier.run(1.5 * TIMEOUT_MS);
       const rig = await earlier.restart();
       await rig.run(1.5 * TIMEOUT_MS);
-      answer(rig, 2, LOG, { token: questions(earlier, 2)[0]!.token });
-      answer(rig, 3, LOG, { token: questions(rig, 2)[0]!.token });
+      answer(rig, 2, LOG, { token: queries(earlier, 2)[0]!.token });
+      answer(rig, 3, LOG, { token: queries(rig, 2)[0]!.token });
       await rig.run(5 * TIMEOUT_MS);
       assert.equal(rig.core.state.quarantine?.reports.size, 0);
     },
@@ -326,7 +326,7 @@ export const recoveryCases: readonly DutyCase[] = [
       let guesses = 0;
       before(
         rig.driver.log,
-        'mend',
+        'rebuild',
         ({ lastResortFrom }) => void (guesses += Number(lastResortFrom !== undefined)),
       );
       await serve(rig.disconnect(3), { 2: LOG }, { copies: [] });
@@ -334,10 +334,7 @@ export const recoveryCases: readonly DutyCase[] = [
       rig.connect(3);
       await serve(rig, { 2: LOG, 3: LOG }, { copies: [] });
       assert.notEqual(guesses, 0);
-      assert.deepEqual(
-        [questions(rig, 3)[0]?.stuckAt, questions(rig, 3).at(-1)?.stuckAt],
-        [null, entryOf(LOG)],
-      );
+      assert.deepEqual([queries(rig, 3)[0]?.stuckAt, queries(rig, 3).at(-1)?.stuckAt], [null, entryOf(LOG)]);
     },
     async 'a full disk gives up a damaged log only for entries of the present leader'() {
       const rig = await LOSSES['unknown end'](await Rig.following(LOG));
@@ -415,7 +412,7 @@ export const recoveryCases: readonly DutyCase[] = [
       };
       await rig.append(LOG, { first: 7, commit: 3 }).run();
       await answer(rig, 2, history(1, 2, 2)).run();
-      assert.equal(questions(rig, 3).length, 1);
+      assert.equal(queries(rig, 3).length, 1);
       await answer(rig, 3, LOG).run();
       await rig.assertState(LOG, 3);
     },
@@ -451,7 +448,7 @@ export const recoveryCases: readonly DutyCase[] = [
       await rig.append(LOG, { term: 5 }).run(2 * TIMEOUT_MS);
       await ask(rig, entryOf(RIVAL)).run();
       await answer(rig, 2, RIVAL, { copies: copiesOf(RIVAL) }).run();
-      assert.equal(questions(rig, 2).length, 1);
+      assert.equal(queries(rig, 2).length, 1);
       await rig.heartbeat(5, 6).run();
       await rig.assertState(LOG);
     },

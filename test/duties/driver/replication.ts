@@ -29,7 +29,7 @@ export function rejectProbe(rig: Rig, index: Index): Rig {
 
 export const replicationCases: readonly DutyCase[] = [
   ...duty('start', {
-    async 'a restarted node has its term, vote, entries and configurations, and commits nothing by itself'() {
+    async 'a restarted node has its term, vote, entries and configurations, and commits nothing on its own'() {
       const config = configOf([1, 2, 3], { learners: [4] });
       const log = history(1, 1, 2, { term: 2, config }, 2);
       const first = await Rig.following(log, 2);
@@ -98,7 +98,7 @@ export const replicationCases: readonly DutyCase[] = [
       await rig.append(OLD, { first: 4 }).run();
       assert.deepEqual([rig.node.failure?.code, rig.acked(), rig.core.lastIndex], ['LOG_FAILED', 2, 3]);
     },
-    async 'an entry that the log has acknowledged by itself does not count as lost'() {
+    async 'an entry that the log has acknowledged automatically does not count as lost'() {
       const rig = await Rig.following(OLD);
       assert.ok(rig.core.durableIndex < rig.acked());
       await rig.receive(2, { kind: 'refetch', term: 1, nonce: 0, index: 5 }).run();

@@ -313,7 +313,7 @@ export class Rig {
       random: (bytes) => bytes.set(bytes.map(steps.random)),
     });
     // As with the log thread, time passes between the work and its answer.
-    for (const name of ['read', 'offer', 'mend', 'setQuarantine'] as const) {
+    for (const name of ['read', 'offer', 'rebuild', 'setQuarantine'] as const) {
       const request = log[name].bind(log) as (...args: unknown[]) => Promise<never>;
       log[name] = (...args: unknown[]) => {
         watch.pending[name]++;

@@ -58,15 +58,15 @@ export const logBugs: readonly PlantedBug[] = [
       'this.#quarantine = reason;',
     ],
   }),
-  ...bugsIn('mark', 'log/engine/log-mender', {
+  ...bugsIn('mark', 'log/engine/log-rebuilder', {
     'a log with lost entries reports its end': ["? 'votes' : 'entries'", "? 'votes' : 'votes'"],
     'a log without its vote file reports a certain end': ["? 'votes' : 'entries'", "? 'none' : 'entries'"],
   }),
-  ...bugsIn('mend', 'log/engine/log-mender', {
+  ...bugsIn('repair', 'log/engine/log-rebuilder', {
     'a log is rebuilt before its term is stored': [' || last.term > engine.hardState.term', ''],
     'a log is rebuilt up to an earlier bound': [' || last.term !== this.#end.term', ''],
   }),
-  ...bugsIn('mend', 'log/repair/rewrite-log', {
+  ...bugsIn('repair', 'log/repair/rewrite-log', {
     'the rebuilt log is not synced': ['disk.datasync(fd);', ''],
   }),
   ...bugsIn('snapshot file', 'log/snapshots/snapshot-files', {
@@ -93,8 +93,8 @@ export const threadBugs: readonly PlantedBug[] = [
   }),
   ...bugsIn('order', 'log/thread/log-worker', {
     'the thread answers an offer when it arrives': [
-      'this.#repair(message.id, () => this.#mender.offer(message.range));',
-      "this.#send({ kind: 'answer', id: message.id, result: this.#mender.offer(message.range) });",
+      'this.#repair(message.id, () => this.#rebuilder.offer(message.range));',
+      "this.#send({ kind: 'answer', id: message.id, result: this.#rebuilder.offer(message.range) });",
     ],
   }),
   ...bugsIn('ack', 'log/thread/thread-ring', {

@@ -170,7 +170,7 @@ export const logContract: readonly DutyCase<StoreUser>[] = [
         (end: object) => assertEnd(store, end, true),
         () => store.setQuarantine(null),
         () => store.checkFiles(0, false),
-        () => store.mend({}),
+        () => store.rebuild({}),
         () => store.vacuum(true),
       ];
       const log = history(...times(2 * requests.length, 1));
@@ -283,25 +283,31 @@ export const logContract: readonly DutyCase<StoreUser>[] = [
       await assertEnd(user.store, null, false);
     },
   }),
-  ...duty<StoreUser>('mend', {
+  ...duty<StoreUser>('repair', {
     async 'a log is rebuilt from its own entries, and is then durable'(user) {
       await damage(user);
       await assertEnd(user.store, entryOf(LOG), true);
-      assert.equal((await user.store.mend({ from: 3, copies: copiesOf(history(1, 2, 2)) })).recovery, null);
-      assert.equal((await user.store.mend({ from: 2, copies: copiesOf(LOG, 3, 3) })).recovery?.lastIndex, 6);
-      user.mended();
+      assert.equal(
+        (await user.store.rebuild({ from: 3, copies: copiesOf(history(1, 2, 2)) })).recovery,
+        null,
+      );
+      assert.equal(
+        (await user.store.rebuild({ from: 2, copies: copiesOf(LOG, 3, 3) })).recovery?.lastIndex,
+        6,
+      );
+      user.rebuilt();
       user.claim('loss', 'none');
       await assertEntries(user.store, LOG, 1, 6);
       await user.write({ hardState: { term: 2, vote: 0 }, entries: [OTHER, 4, 5] });
     },
     async 'a log is rebuilt up to the latest bound, and not before its term is stored'(user) {
       await damage(user);
-      await user.store.mend({ end: entryOf(LOG) });
+      await user.store.rebuild({ end: entryOf(LOG) });
       const help = { from: 2, copies: copiesOf(OTHER), end: entryOf(OTHER, 6) };
-      assert.equal((await user.store.mend(help)).recovery, null);
+      assert.equal((await user.store.rebuild(help)).recovery, null);
       await user.write({ hardState: { term: 2, vote: 0 } });
-      assert.equal((await user.store.mend(help)).recovery?.lastIndex, 6);
-      user.mended();
+      assert.equal((await user.store.rebuild(help)).recovery?.lastIndex, 6);
+      user.rebuilt();
       await assertEntries(user.store, OTHER, 1, 6);
     },
   }),

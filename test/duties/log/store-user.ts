@@ -94,8 +94,8 @@ export class StoreUser {
     ]);
   }
 
-  /** Called when `mend` has replaced the log. */
-  mended(): void {
+  /** Called when `rebuild` has replaced the log. */
+  rebuilt(): void {
     this.#written.splice(-1, 1, this.#recovered());
     this.claimAll();
   }

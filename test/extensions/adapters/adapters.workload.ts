@@ -102,7 +102,7 @@ const sharedBudget: Workload = {
         await program.repeat(async () => {
           const key = program.unique();
           const value = key.padEnd(stored.size % 16 === 0 ? 20_000 : 100);
-          await program.insist(() => tokens.set(key, value));
+          await program.retry(() => tokens.set(key, value));
           stored.set(key, value);
           if (partCalls.level('map') >= MapLevel.durableMark)
             await program.attempt(() => pages.set(`page ${key}`, key.padEnd(8000)));
@@ -243,7 +243,7 @@ async function openServer(
   socket.join([socket.id]);
   program.atExit(() => adapter.close());
   const { uid } = adapter as unknown as { uid: string };
-  while ((await program.insist(() => client.map(MEMBERS).entry(uid))) === undefined) await program.pause();
+  while ((await program.retry(() => client.map(MEMBERS).entry(uid))) === undefined) await program.pause();
   return adapter;
 }
 

@@ -97,7 +97,7 @@ t.test('a server that was removed by mistake lists itself again', async (t) => {
   t.equal((await here.server.fetchSockets()).length, 3);
 });
 
-t.test('a server that is cut off serves its own sockets, and the others go on without it', async (t) => {
+t.test('a server that is cut off serves its own sockets, and the others continue without it', async (t) => {
   // Unlike `close`, this leaves the server listed.
   doomed.own.end(new CordwoodError('CLOSED', 'cut off'));
   doomed.server.emit('alone');

@@ -29,7 +29,7 @@ async function serve(t: Test, app: express.Express): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-t.test('a touch writes only if it gains time, and brings back nothing', async (t) => {
+t.test('a touch writes only if it gains time, and restores nothing', async (t) => {
   const store = new SessionStore({ client, prefix: 'touch' });
   const map = client.map('session:touch');
   await store.set('s', lasting(86_400_000));

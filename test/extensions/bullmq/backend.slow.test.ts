@@ -56,7 +56,7 @@ for (const [version, library] of Object.entries({ newest, oldest: oldest as unkn
       { name: 'sums', rawname: 'bull:c3Vtcw==:w:ann', addr: `:${process.pid}` },
     ]);
 
-    // The worker looks by itself only once an hour, so each of these jobs has woken it.
+    // The worker polls only once an hour, so each of these jobs has woken it.
     t.equal(await (await queue.add('plain', { n: 1 })).waitUntilFinished(events), 1);
     t.equal(await (await queue.add('late', { n: 2 }, { delay: 30 })).waitUntilFinished(events), 2);
     const flaky = await queue.add('flaky', { n: 3 }, { attempts: 2, backoff: 10 });
@@ -175,7 +175,7 @@ t.test('a job wakes one of many idle workers', async (t) => {
 });
 
 t.test(
-  'a reader of events loses none, goes on from an id, and outlives the obliteration of its queue',
+  'a reader of events loses none, continues from an id, and outlives the obliteration of its queue',
   async (t) => {
     const { connection, using } = await start(t);
     const queue = using(new Queue('q', { connection }));

@@ -19,7 +19,7 @@ export const bugs: readonly PairBug[] = [
     file: BULLMQ,
     workload: 'BullMQ: jobs that report progress',
     event: 'no majority for a minute',
-    failure: /jobs have failed for good: \d+: no (leader|answer)/,
+    failure: /jobs have failed permanently: \d+: no (leader|answer)/,
   },
   {
     name: "a full memory refuses the progress of BullMQ's jobs",
@@ -37,7 +37,7 @@ export const bugs: readonly PairBug[] = [
     file: BULLMQ,
     workload: 'BullMQ: jobs that report progress',
     event: 'memory full',
-    failure: /jobs have failed for good: \d+: the memory/,
+    failure: /jobs have failed permanently: \d+: the memory/,
   },
   {
     name: 'a new leader revives the lock of a BullMQ job whose completion was refused',
@@ -46,7 +46,7 @@ export const bugs: readonly PairBug[] = [
     file: BULLMQ,
     workload: 'BullMQ: jobs that outlast their locks',
     event: 'leader killed',
-    failure: /jobs have failed for good: \d+: Missing lock/,
+    failure: /jobs have failed permanently: \d+: Missing lock/,
     foundBy: 3,
   },
 ];

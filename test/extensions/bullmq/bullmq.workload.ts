@@ -10,7 +10,7 @@ import type { Workload } from '../../sim/pairs/workload.ts';
 
 const backend = createCordwoodBackend as never;
 
-/** Closes one of BullMQ's objects at the end. As with Redis, its errors report trouble that it gets over by itself. */
+/** Closes one of BullMQ's objects at the end. As with Redis, its errors report trouble that it recovers from automatically. */
 function opened<T extends EventEmitter & { close(): Promise<void> }>(program: Program, object: T): T {
   object.on('error', (error: Error) => program.trace(`${object.constructor.name}: ${error.message}`));
   program.atExit(() => object.close());
@@ -29,11 +29,11 @@ async function add<T>(
   return undefined;
 }
 
-/** Waits until the workers have finished all jobs. None may have failed for good. */
+/** Waits until the workers have finished all jobs. None may have failed permanently. */
 async function drain(queue: Queue<string>): Promise<void> {
   while ((await queue.getJobCountByTypes('waiting', 'active', 'delayed')) > 0) await sleep(1000);
   const failed = (await queue.getFailed()).map(({ id, failedReason }) => `${id!}: ${failedReason}`);
-  assert(failed.length === 0, `jobs have failed for good: ${failed.slice(0, 3).join('; ')}`);
+  assert(failed.length === 0, `jobs have failed permanently: ${failed.slice(0, 3).join('; ')}`);
 }
 
 interface Variant {
@@ -41,7 +41,7 @@ interface Variant {
   readonly options?: Omit<WorkerOptions, 'connection'>;
   /** Whether a job may run again although the event ends no lease. */
   readonly repeats?: boolean;
-  /** Never throws by itself, so no job may fail. */
+  /** Never throws on its own, so no job may fail. */
   handle(job: Job<string>, program: Program): Promise<unknown>;
 }
 

@@ -99,7 +99,7 @@ for (const mode of ['--merge', '--replace'])
       t.match(await parent!.getDependenciesCount(), { processed: 2, unprocessed: 0 });
     });
 
-await t.test('a parent whose children are gone is named, and goes on when they are restored', async (t) => {
+await t.test('a parent whose children are gone is named, and continues when they are restored', async (t) => {
   const { finish, queue, restore, state } = await backedUpFlow(t);
   for (const name of ['parts', 'mail']) await queue(name).obliterate();
   t.match(await restore('--bullmq', 'mail'), /such as parent, wait for children/);
@@ -117,7 +117,7 @@ await t.test('--merge makes a parent wait again that the loss of its children ha
   t.equal(await state(), 'waiting');
 });
 
-await t.test('a flow within a queue goes on under another name', async (t) => {
+await t.test('a flow within a queue continues under another name', async (t) => {
   const { finish, restore, state } = await backedUpFlow(t, 'mail');
   await restore('--bullmq', 'mail', '--as', 'beside');
   await finish(2, 'beside');
@@ -131,7 +131,7 @@ await t.test('the removal of a copy leaves the children of the original', async 
   t.equal(await queue('parts').getWaitingCount(), 2);
 });
 
-await t.test('--replace ends although producers go on adding jobs', async (t) => {
+await t.test('--replace ends although producers continue adding jobs', async (t) => {
   const { queue, restore, state } = await backedUpFlow(t);
   const mail = queue('mail');
   const done = new AbortController();

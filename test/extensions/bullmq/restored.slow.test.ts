@@ -76,7 +76,7 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   await (
     await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token')
   ).moveToCompleted(1, 'token', false);
-  t.equal(await copy.getJobState(parent.id!), 'waiting', 'the flow goes on');
+  t.equal(await copy.getJobState(parent.id!), 'waiting', 'the flow continues');
 
   await queue.obliterate({ force: true });
   const newer = await queue.add('newer', 5);

@@ -47,7 +47,7 @@ class Program {
     );
   }
 
-  /** Runs a worker until `count` jobs have ended for good. Resolves to what is stored of them. */
+  /** Runs a worker until `count` jobs have ended permanently. Resolves to what is stored of them. */
   async work(
     count: number,
     handle: (job: Job) => unknown,

@@ -118,7 +118,7 @@ const putting = (key: string, value: string, more: object = {}): object => ({
 });
 const deleting = (key: string, more: object = {}): object => ({ delete: { key, ...more } });
 
-t.test('5, 6 transactions are carried out in their order', async (t) => {
+t.test('5, 6 transactions are executed in their order', async (t) => {
   await transact(putting('t1', '1'), putting('t2', '2'));
   await transact(deleting('t1'), putting('t2', '22'), deleting('never'), putting('t3', '3'));
   t.strictSame(await Promise.all(['t1', 't2', 't3'].map(text)), [null, '22', '3']);
@@ -129,7 +129,7 @@ t.test('5, 6 transactions are carried out in their order', async (t) => {
   t.equal((await dapr.call('TransactionalStoreMultiMaxSize/MultiMaxSize')).maxSize, 5000);
 });
 
-t.test('a transaction is carried out completely or not at all', async (t) => {
+t.test('a transaction is executed completely or not at all', async (t) => {
   await dapr.call('StateStore/BulkSet', {
     items: [1, 2, 3].map((n) => ({ key: `all-${n}`, value: Buffer.of(48) })),
   });
@@ -213,7 +213,7 @@ t.test('10, 11 with first-write, the first write wins', async (t) => {
   t.equal(await text('first'), '2');
 });
 
-t.test('12, 13 entries with a lifetime end by themselves, unless they are set again', async (t) => {
+t.test('12, 13 entries with a lifetime end automatically, unless they are set again', async (t) => {
   const living = (ttlInSeconds: string): object => ({ metadata: { ttlInSeconds } });
   for (const wrong of ['foo', '1.5', '-2', '99999999999999'])
     t.equal((await failure(set('ttl', 'x', living(wrong)))).code, INVALID, wrong);

@@ -292,7 +292,7 @@ async function rollBackAtEveryStep(t: Test, seed: number): Promise<void> {
 for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 4); seed++)
   t.test(`seed ${seed}: a declared split is rolled back at every step`, (t) => rollBackAtEveryStep(t, seed));
 
-/** The code has refunded by itself, and gone on, when it is cancelled. Its `onCancel` has another name for the refund. */
+/** The code has made the refund itself, and continued, when it is cancelled. Its `onCancel` has another name for the refund. */
 async function cancelAfterRefund(t: Test, seed: number): Promise<void> {
   const pick = picker(seed);
   const [before, after] = [0, 1].map(() => pick([[], ['mail'], ['book', 'unbook']]));

@@ -31,7 +31,7 @@ t.test('runs get back the jobs that somebody has dropped or discarded', async (t
   t.match([await flow.get('sleeper'), await all(child.list())], [{ state: 'done' }, { length: 0 }]);
 });
 
-t.test('a task of the upkeep goes on after it has used up its attempts', async (t) => {
+t.test('a task of the upkeep continues after it has used up its attempts', async (t) => {
   const flow = client.workflow('buried', { keepMs: 0 }, () => null);
   await flow.cancel(await flow.start(null));
   await (await client.queue('workflow:buried/upkeep').take())!.fail('crashed', { final: true });

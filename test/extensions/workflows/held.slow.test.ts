@@ -182,7 +182,7 @@ for (const kind of ['waitFor', 'sleep'] as const)
     t.strictSame(effects, []);
     await good.resume('woken');
     await good.result('woken');
-    t.strictSame(effects.splice(0), ['ship'], 'an operator can let it go on');
+    t.strictSame(effects.splice(0), ['ship'], 'an operator can let it continue');
     await worker.stop();
 
     working(t, extended);

@@ -1,5 +1,5 @@
 // @shares-process
-// What a release has stored must go on in every later one. The entries here are written by hand, and never change.
+// What a release has stored must continue in every later one. The entries here are written by hand, and never change.
 import t from '../../support/tap.ts';
 import { derivedNonce } from '../../../lib/extensions/workflows/step-key.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
@@ -62,7 +62,7 @@ const FORMAT_1 = {
   },
 };
 
-t.test('a run of format 1 goes on', async (t) => {
+t.test('a run of format 1 continues', async (t) => {
   for (const [map, entries] of Object.entries(FORMAT_1))
     for (const [key, value] of Object.entries(entries)) await client.map(map).put(key, value);
   await client.queue('workflow:order').push({ run: '17' }, { key: '17' });
@@ -100,7 +100,7 @@ t.test('a run of format 1 goes on', async (t) => {
   t.match([await all(order.list()), (await order.inspect('17'))!.events], [{ length: 1 }, { length: 0 }]);
 });
 
-t.test('a run of format 2 goes on', async (t) => {
+t.test('a run of format 2 continues', async (t) => {
   const nonce = '0123456789ab';
   const entries = {
     'has/inbox/0': nonce,

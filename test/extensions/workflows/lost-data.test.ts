@@ -14,7 +14,7 @@ import { all, DAY_MS, parked, type Working, working } from './support/rig.ts';
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const LOST = { code: 'DATA_LOST' };
 
-const mend = (name: string): Promise<unknown> =>
+const repair = (name: string): Promise<unknown> =>
   client.queue(`workflow:${name}/upkeep`).push({ task: 'mend' });
 const lose = (name: string, id: string, part = ''): Promise<number> =>
   client.map(`workflow:${name}`).clear(`run/${id}\x1f${part}`);
@@ -23,7 +23,7 @@ const reported = ({ errors }: Working, text: string): Promise<unknown> =>
     errors.some((one) => CordwoodError.is(one) && one.code === 'DATA_LOST' && one.message.includes(text)),
   );
 
-t.test('a run stops whichever range of its keys is lost, and others go on', async (t) => {
+t.test('a run stops whichever range of its keys is lost, and others continue', async (t) => {
   let calls = 0;
   const flow = client.workflow('pay', async (run, input: string) => {
     calls++;
@@ -107,7 +107,7 @@ t.test(
     await client.transaction((tx) => tx.workflow(flow).start('again', { id: 'in transaction' }));
     await reported(worker, '"repeated"');
     await reported(worker, '"in transaction"');
-    await mend('bare');
+    await repair('bare');
     await reported(worker, '"gone"');
     await until('all are listed', async () => (await all(flow.list())).length === ids.length);
     for (const id of ids.slice(0, 3)) await t.rejects(flow.result(id), LOST);
@@ -115,7 +115,7 @@ t.test(
     t.strictSame(calls.sort(), ids);
 
     await map.clear('taken/');
-    await mend('bare');
+    await repair('bare');
     await until('the ids are taken again', async () => (await map.count('taken/')) === ids.length);
     for (const id of ids) await flow.delete(id);
     t.equal(await map.count('taken/'), 0);
@@ -133,9 +133,9 @@ for (const [name, part] of Object.entries({ journal: 'step/', record: '' }))
     await parked(flow);
     await parked(child);
     await lose(name, 'c', part);
-    await mend(name);
+    await repair(name);
     await reported(below, name);
-    if (part === '') await mend(flow.name);
+    if (part === '') await repair(flow.name);
     await reported(above, 'waits for its child');
     await child.cancel('c');
     t.equal(await flow.result('p'), 'RUN_CANCELLED');
@@ -163,7 +163,7 @@ t.test('a child that has told its parent of its end is not missed', async (t) =>
   await flow.queue.pause();
   await child.delete('c');
   const rejoins = t.capture(RunEdit.prototype, 'planRejoin');
-  await mend('behind');
+  await repair('behind');
   await parked({ queue: client.queue('workflow:behind/upkeep') });
   t.equal(rejoins().length, 0);
 });

@@ -327,12 +327,12 @@ t.test('the child of a loser is cancelled although the worker has died after the
 });
 
 t.test('code that awaits what can never settle is held, and frees its slot', async (t) => {
-  const define = (isMended: boolean) =>
-    client.workflow('stalled', { version: Number(isMended) }, async (run, isRace: boolean) => {
+  const define = (isRepaired: boolean) =>
+    client.workflow('stalled', { version: Number(isRepaired) }, async (run, isRace: boolean) => {
       if (!isRace) return gate().opened;
       let nap: Promise<void> | undefined;
       const shared = (): Promise<void> => (nap ??= run.sleep('nap', 60_000));
-      if (isMended) void shared();
+      if (isRepaired) void shared();
       await run.race('race', { ready: shared, late: () => run.sleep('late', 1000) });
       return shared();
     });

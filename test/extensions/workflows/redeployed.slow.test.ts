@@ -66,14 +66,14 @@ for (const [kind, wait] of Object.entries({ timeouts: timed, races: raced })) {
     t.equal(await deploy((run) => wait(run, 'turn 0')), 'held', 'a shorter loop would miss the event');
   });
 
-  t.test(`a wait that replaces a loop of ${kind} goes on waiting`, async (t) => {
+  t.test(`a wait that replaces a loop of ${kind} continues waiting`, async (t) => {
     const { deploy, force, pay, steps } = await started(t);
     await deploy(reminding, 2.5);
     t.equal(await force(plain), 'waits');
     await pay();
     t.equal(await deploy(plain), 500);
     if (wait === raced) {
-      // The run has gone on without deciding the last race, so the old code would add that decision at a point it has passed.
+      // The run has continued without deciding the last race, so the old code would add that decision at a point it has passed.
       t.equal(await deploy(reminding), 'held');
       t.equal(await deploy(plain), 500, 'the hold has changed nothing');
       t.equal(await force(reminding), 500, 'old code sees the event too, once it is accepted');

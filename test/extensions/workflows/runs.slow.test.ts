@@ -133,14 +133,14 @@ t.test('a child that has failed is kept for as long as its parent can be retried
   );
   working(t, child);
   working(t, flow);
-  const ids = ['failed', 'left', 'mended'];
+  const ids = ['failed', 'left', 'repaired'];
   for (const id of ids) await flow.start(null, { id });
   for (const id of ids) await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
   isBroken = false;
-  await child.retry('mended');
-  await child.result('mended');
+  await child.retry('repaired');
+  await child.result('repaired');
   await clock.advance(8 * DAY_MS);
-  for (const id of ['failed', 'mended']) {
+  for (const id of ['failed', 'repaired']) {
     await flow.retry(id);
     await flow.result(id);
   }

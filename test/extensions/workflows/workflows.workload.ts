@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../lib/built-in/client.ts';
-import { hasCode } from '../../../lib/data/queues/client/insist.ts';
+import { hasCode } from '../../../lib/data/queues/client/retry-command.ts';
 import { QueueLevel } from '../../../lib/data/queues/levels.ts';
 import { HandlerStarts } from '../../sim/pairs/handler-starts.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
@@ -105,7 +105,7 @@ export const workloads: readonly Workload[] = [
         const sendItems = async (id: string): Promise<void> => {
           for (const item of ITEMS) {
             if (sent.has(`${id} ${item}`)) continue;
-            await program.insist(() => order.send(id, 'item', item, { idempotencyKey: `item ${item}` }));
+            await program.retry(() => order.send(id, 'item', item, { idempotencyKey: `item ${item}` }));
             sent.add(`${id} ${item}`);
           }
         };
@@ -128,7 +128,7 @@ export const workloads: readonly Workload[] = [
               await sleep(program.rng.next() < 0.3 ? 0 : program.rng.between(0, 2000));
               if (program.rng.next() < 0.8) return sendItems(id);
               doomed.add(id);
-              await program.insist(() => order.cancel(id));
+              await program.retry(() => order.cancel(id));
             }),
           ]);
         },

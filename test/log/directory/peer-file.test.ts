@@ -64,12 +64,12 @@ t.test('a damaged file is detected', async (t) => {
   t.match(rotten.damage, /data\/peers does not verify/);
   t.equal(rotten.incarnationOf(2), undefined, 'nothing of it is believed');
   rotten.remember(3, 'three');
-  const mended = new PeerFile(disk, 'data');
-  t.equal(mended.damage, null);
-  t.equal(mended.incarnationOf(3), 'three');
+  const repaired = new PeerFile(disk, 'data');
+  t.equal(repaired.damage, null);
+  t.equal(repaired.incarnationOf(3), 'three');
 });
 
-t.test('a number is assigned to one directory for good', async (t) => {
+t.test('a number is assigned to one directory permanently', async (t) => {
   const disk = emptyDisk();
   const file = new PeerFile(disk, 'data');
   file.remember(2, 'two');

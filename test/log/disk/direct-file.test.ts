@@ -125,7 +125,7 @@ t.test('files that are written and read in any order do not mix their content', 
   );
 });
 
-t.test('a write that is longer than the buffer is carried out in pieces', async (t) => {
+t.test('a write that is longer than the buffer is executed in pieces', async (t) => {
   const file = path.join(testDir(t), 'log');
   const disk = new NodeDisk();
   const fd = disk.openDirect(file, 'create');

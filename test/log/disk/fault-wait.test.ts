@@ -36,7 +36,7 @@ function sickDisk(
   return { disk, vote: `${dir}/vote` };
 }
 
-t.test('a fault that passes only delays a read', async (t) => {
+t.test('a transient fault only delays a read', async (t) => {
   let failures = 0;
   const { disk, vote } = sickDisk(t, 60_000, () => failures++ < 7);
   t.ok(readSmallFile(disk, vote, Infinity).length > 0);

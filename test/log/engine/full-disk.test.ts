@@ -13,7 +13,7 @@ interface Rig {
   readonly scheduler: LogScheduler;
   readonly durable: number[];
   readonly failures: Error[];
-  /** The free space, each time that the log has reported it by itself. */
+  /** The free space, each time that the log has reported it automatically. */
   readonly reported: number[];
   /** Looks at the full disk so far. */
   waits(): number;
@@ -87,7 +87,7 @@ function filled(made: Rig, count: number, freeBytes: number): void {
 }
 
 t.test('a write that waits for space gets it from a compaction that was requested later', async (t) => {
-  // The log thread stood still for good, and the order that would have ended that lay in its queue.
+  // The log thread stood still permanently, and the order that would have ended that lay in its queue.
   const made = rig(({ scheduler }, waits) => {
     if (waits === 2) scheduler.compact(8);
   });

@@ -79,7 +79,7 @@ function live(seed: number, lives: number): string[] {
           const term = Math.max(model.hardState.term, 1);
           const handle = snapshots.create({ index, term, config, configIndex: 0 });
           snapshots.write(handle, new Uint8Array(choose(2000)));
-          // From the rename on, recovery finishes the installation by itself.
+          // From the rename on, recovery finishes the installation automatically.
           const installed = model.clone();
           const write = writeOf(round, [], null, { index, term });
           installed.apply(write, []);

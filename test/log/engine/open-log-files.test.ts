@@ -219,8 +219,9 @@ function outcomeOf({ disk, mayCreate, options }: Directory): string[] {
   return [...facts, ...list('deletes first', early), ...list('deletes', late)];
 }
 
-function factsOf({ engine, mender, recovery }: OpenedLogFiles, disk: MemoryDisk): string[] {
-  const { committed, covered, damage, doubt, doubtfulPages, ending, hardState, mended, repaired } = recovery;
+function factsOf({ engine, rebuilder, recovery }: OpenedLogFiles, disk: MemoryDisk): string[] {
+  const { committed, covered, damage, doubt, doubtfulPages, ending, hardState, corrections, repaired } =
+    recovery;
   const votes = VoteFile.open(disk, '/d', OWNER);
   const reason = engine.quarantine;
   const flags = ['isOutdated', 'isUnread', 'lacksOnlyVotes', 'lacksOnlyPeers'] as const;
@@ -230,13 +231,13 @@ function factsOf({ engine, mender, recovery }: OpenedLogFiles, disk: MemoryDisk)
     damaged: damage && nameOf(damage.file),
     'engine names instead':
       engine.damage !== damage && (engine.damage ? nameOf(engine.damage.file) : 'nothing'),
-    'offers entries': damage && mender.offer({ first: 1, last: 99 }).copies.length > 0,
+    'offers entries': damage && rebuilder.offer({ first: 1, last: 99 }).copies.length > 0,
     ending: ending?.index,
     'ignores damage in': covered && nameOf(covered.file),
-    repaired: [...(repaired ?? []), ...(mended ?? []).map(({ file }) => file)].map(nameOf).join(', '),
+    repaired: [...(repaired ?? []), ...(corrections ?? []).map(({ file }) => file)].map(nameOf).join(', '),
     configs: recovery.configs.map(({ index }) => index).join(', '),
     'has an empty optional field':
-      [mended, repaired, doubtfulPages].some((list) => list?.length === 0) ||
+      [corrections, repaired, doubtfulPages].some((list) => list?.length === 0) ||
       flags.some((flag) => recovery[flag] === false) ||
       Object.values(recovery).includes(undefined),
     doubt: doubt !== null,

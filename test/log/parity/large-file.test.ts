@@ -4,7 +4,7 @@ import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t from '../../support/tap.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';
-import { MendedFile } from '../../../lib/log/parity/mended-file.ts';
+import { RebuiltFile } from '../../../lib/log/parity/rebuilt-file.ts';
 import { hasDamagedParity } from '../../../lib/log/parity/parity-file.ts';
 import { root } from '../../support/root.ts';
 import { diskWith, largeFile, PATH } from '../support/large-parity.ts';
@@ -20,6 +20,6 @@ t.test('the parity that 0.3.0 has written for a file above 64 MiB repairs each o
   }
   const disk = diskWith({ [PATH]: damaged.subarray(0, -200_000), [`${PATH}.parity`]: parity });
   t.notOk(hasDamagedParity(disk, PATH));
-  t.ok(withFile(disk, disk.open(PATH, 'read'), (fd) => MendedFile.of(disk, PATH, fd))!.save());
+  t.ok(withFile(disk, disk.open(PATH, 'read'), (fd) => RebuiltFile.of(disk, PATH, fd))!.save());
   t.ok(largeFile().equals(disk.content(PATH)));
 });

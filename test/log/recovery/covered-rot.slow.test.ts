@@ -162,7 +162,7 @@ t.test('if it is not certain that a segment is superfluous, a start changes noth
   refuses(t, needed, 'a part that is needed has rotted as well');
 });
 
-t.test('a start writes the log anew if nothing that counts is missing', async (t) => {
+t.test('a start rewrites the log if nothing that counts is missing', async (t) => {
   const { disk: whole } = filled();
   const [first] = coveredOf(whole);
   const rotten = (): MemoryDisk => {

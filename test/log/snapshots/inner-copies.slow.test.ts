@@ -124,7 +124,7 @@ t.test('records are found and put back in pieces of any size', async () => {
     Array.from(from.load());
     for (let at = 0; at < whole.length; at += size) {
       const piece = new Uint8Array(Math.min(size, whole.length - at));
-      from.mend(piece, at);
+      from.repair(piece, at);
       to.add(piece, { pageBytes: 0, comingBytes: 0 });
     }
     assert.deepEqual(disk.content(first), original.disk.content(first));

@@ -179,9 +179,9 @@ t.test('every flipped byte is repaired, or without parity detected', async (t) =
   for (let offset = 0; offset < length; offset++) {
     const rotten = disk.clone();
     rotten.corrupt(path, offset, 1 << (offset % 8));
-    const mended = rotten.clone();
-    const { repaired } = recoverSnapshots(mended, DIR, OWNER);
-    if (repaired !== path || Buffer.compare(mended.content(path), disk.content(path)) !== 0)
+    const reopened = rotten.clone();
+    const { repaired } = recoverSnapshots(reopened, DIR, OWNER);
+    if (repaired !== path || Buffer.compare(reopened.content(path), disk.content(path)) !== 0)
       t.fail(`the flip at ${offset} was not repaired`);
     rotten.unlink(`${path}.parity`);
     const { latest, unreadable } = recoverSnapshots(rotten, DIR, OWNER);

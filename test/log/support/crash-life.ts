@@ -125,7 +125,7 @@ export class CrashLife {
     this.snapshots.write(handle, new Uint8Array(bytes).fill(index));
     const restarted = this.state.log.clone();
     restarted.apply(writeOf(0, [], null, { index, term }), []);
-    // From the rename on, recovery finishes the installation by itself.
+    // From the rename on, recovery finishes the installation automatically.
     // A damaged log that ended before the snapshot is not missed then.
     if (sick) this.expect({ snapshot: index, log: restarted, sick: false });
     this.expect({ snapshot: index, log: restarted, sick });

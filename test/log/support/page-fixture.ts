@@ -1,4 +1,4 @@
-// Run by itself, this writes test/fixtures/pages-v1.json.gz to stdout. What is in the repository must stay as it is.
+// Run directly, this writes test/fixtures/pages-v1.json.gz to stdout. What is in the repository must stay as it is.
 import { gzipSync } from 'node:zlib';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';

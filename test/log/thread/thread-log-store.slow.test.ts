@@ -25,7 +25,7 @@ interface Opened {
   newest(): number;
   /** How long that had been so. */
   forMs(): number;
-  /** The last ticket whose ack has left by itself. */
+  /** The last ticket whose ack has left automatically. */
   acked(): number;
   close(): Promise<void>;
 }

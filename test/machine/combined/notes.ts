@@ -11,7 +11,7 @@ interface Note {
   readonly untilMs: number;
 }
 
-/** A part for tests: notes that go away by themselves. `[put, key, text, ttlMs]` answers with the note's revision. */
+/** A part for tests: notes that go away automatically. `[put, key, text, ttlMs]` answers with the note's revision. */
 export class Notes implements MachinePart {
   readonly name: string;
   readonly isStable = true;

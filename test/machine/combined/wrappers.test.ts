@@ -1,5 +1,5 @@
 // @shares-process
-// Whatever stands between a node and its parts, each question reaches the part that can answer it.
+// Whatever stands between a node and its parts, each lookup reaches the part that can answer it.
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
@@ -18,7 +18,7 @@ import {
   wrapMachine,
 } from '../../../lib/machine/index.ts';
 import { snapshotOfNamespace } from '../../../lib/machine/combined/namespace-snapshot.ts';
-import { lacksMakesRoom, spaceUseOf, versionsOf } from '../../../lib/machine/questions.ts';
+import { lacksMakesRoom, spaceUseOf, versionsOf } from '../../../lib/machine/lookups.ts';
 import { ask, holdersOf, route } from '../../../lib/machine/router.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';

@@ -76,16 +76,16 @@ t.test('a query that throws does not stop the node, and its caller gets the erro
     }),
   );
   const ask = (body: unknown): { status: number; value: unknown } => {
-    const question = encode(body);
+    const query = encode(body);
     const frame = new ByteWriter(64);
     const bytes = frame
-      .u32(FRAME_HEADER_BYTES - 4 + question.length)
+      .u32(FRAME_HEADER_BYTES - 4 + query.length)
       .u8(Kind.query)
       .u8(0)
       .u16(0)
       .u32(7);
     const out = new ByteWriter(64);
-    state.query(bytes.bytes(question).take(), 0, FRAME_HEADER_BYTES + question.length, out);
+    state.query(bytes.bytes(query).take(), 0, FRAME_HEADER_BYTES + query.length, out);
     const { status, value } = responses(out.take())[0]!;
     return { status, value };
   };

@@ -4,7 +4,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { collection, CommandError, type CordwoodError, defineMachine } from '../../../lib/index.ts';
 import { REASON_LEVEL } from '../../../lib/machine/engine-levels.ts';
-import { attach } from '../../../lib/machine/questions.ts';
+import { attach } from '../../../lib/machine/lookups.ts';
 import type { MachineContext, StateMachine } from '../../../lib/machine/state-machine.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 

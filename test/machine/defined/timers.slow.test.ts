@@ -7,7 +7,7 @@ import { simulate } from '../../../lib/testing/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
-interface Hold {
+interface SeatHold {
   readonly seat: string;
   readonly forMs: number;
 }
@@ -18,7 +18,7 @@ const withCollections = (): StateMachine =>
     name: 'seats',
     collections: { seats: collection<number>(), ends: collection<string>() },
     commands: {
-      hold({ seats, ends }, { seat, forMs }: Hold, { timeMs }) {
+      hold({ seats, ends }, { seat, forMs }: SeatHold, { timeMs }) {
         if (seats.has(seat)) throw new CommandError('taken');
         seats.set(seat, timeMs + forMs);
         ends.set(`${timeMs + forMs} ${seat}`, seat);
@@ -39,7 +39,7 @@ const withCollections = (): StateMachine =>
 
 /** The same with one value as the state. */
 const withOneValue = (): StateMachine =>
-  defineMachine<Map<string, number>, [string, Hold]>({
+  defineMachine<Map<string, number>, [string, SeatHold]>({
     name: 'seats',
     version: 1,
     initial: () => new Map(),

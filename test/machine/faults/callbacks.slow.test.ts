@@ -14,7 +14,7 @@ import {
 import type { OPTIONAL_MEMBERS } from '../../../lib/machine/member-forms.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
-import { spaceUseOf } from '../../../lib/machine/questions.ts';
+import { spaceUseOf } from '../../../lib/machine/lookups.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { quotaShortage } from '../../../lib/node/shortage/shortages.ts';
 import { freePorts } from '../../support/free-ports.ts';

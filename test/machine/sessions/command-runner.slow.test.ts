@@ -199,7 +199,7 @@ t.test('commands beyond the window are refused forever, in limited memory', asyn
   t.equal(
     applyOne(state, push(session, 65_538, 'x', 10)).status,
     Status.sessionExpired,
-    'a client that goes on and on loses its session',
+    'a client that never stops loses its session',
   );
   t.equal(sizeOf(state), 3);
 });

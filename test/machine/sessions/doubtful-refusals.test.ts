@@ -238,7 +238,7 @@ t.test('no snapshot hides a doubtful refusal, until the replay is over', async (
   t.equal(isHeld(), false);
 });
 
-t.test('the replay of a backup asks the same question', async (t) => {
+t.test('the replay of a backup makes the same check', async (t) => {
   const usual = { ...defaultSessionLimits };
   Object.assign(defaultSessionLimits, { maxSessionBytes: 45 });
   t.teardown(() => Object.assign(defaultSessionLimits, usual));

@@ -35,7 +35,7 @@ const lateRetries: Workload = {
       ): Promise<unknown> => {
         const [idempotencyKey, sentMs] = [program.unique(), program.nowMs];
         const send = () => call({ idempotencyKey }).catch(orDropped);
-        const answer = await program.insist(send);
+        const answer = await program.retry(send);
         history.push({ send, answer, sentMs });
         return answer;
       };

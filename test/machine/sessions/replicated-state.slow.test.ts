@@ -231,7 +231,7 @@ for (const seed of sampledSeeds(1, 4)) {
   });
 }
 
-t.test('a cluster that was created anew does not know the sessions of the old one', async (t) => {
+t.test('a cluster that was recreated does not know the sessions of the old one', async (t) => {
   const openedAt = (timeMs: number): { state: ReplicatedState; session: number } => {
     const state = fresh();
     return { state, session: applyOne(state, { kind: Kind.openSession }, timeMs).value as number };

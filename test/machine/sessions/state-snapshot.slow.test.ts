@@ -106,7 +106,7 @@ t.test('after a restore has failed in the machine’s part, the state is unusabl
   t.throws(() => applyOne(state, {}), { code: 'MACHINE_FAILED' });
   t.throws(() => state.snapshot(), { code: 'MACHINE_FAILED' });
   await state.restore(chunked(snapshot));
-  t.equal(applyOne(state, { body: [StackOp.push, 's', 1] }).value, 5, 'a good one brings it back');
+  t.equal(applyOne(state, { body: [StackOp.push, 's', 1] }).value, 5, 'a good one restores it');
 });
 
 t.test('a machine gets plain bytes, whose slice is a copy', async (t) => {
@@ -146,7 +146,7 @@ t.test('a snapshot of another machine or an unsupported version is refused', asy
   const other = machine('two', 1);
   await t.rejects(other.restore(chunked(snapshot)), { code: 'INCOMPATIBLE_VERSION', message: /"one"/ });
   other.applyEmpty({ index: 1, timeMs: 0 });
-  t.equal(other.appliedIndex, 1, 'and the one there goes on');
+  t.equal(other.appliedIndex, 1, 'and the one there continues');
 });
 
 t.test('a view can be read only once, and not after its release', async (t) => {

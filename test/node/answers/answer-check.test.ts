@@ -62,7 +62,7 @@ t.test('of two voters, the follower stops only if it differs from its leader', a
 t.test("a former leader's answer counts even if it arrives after that node's restart", async (t) => {
   const config = bootstrapOf([1, 2, 3].map((id) => ({ id, peerAddress: `node${id}:1` })));
   const outcomeOf = (answeredBy: AnsweredBy): object => {
-    const questions: ((found: Difference) => void)[] = [];
+    const queries: ((found: Difference) => void)[] = [];
     const core = { config, role: 'follower', leader: 1, term: 1, termAt: () => 1 };
     const stateRepair = {
       wantedIndex: 0,
@@ -76,7 +76,7 @@ t.test("a former leader's answer counts even if it arrives after that node's res
       log: { snapshots: {} },
       state: { appliedIndex: 5, timeMs: 1000, answersHash: 7, machine: {}, effects: { answeredIndex: 0 } },
       effectsExchange: {
-        ask: (_peer: number, _index: number, done: (found: Difference) => void) => questions.push(done),
+        ask: (_peer: number, _index: number, done: (found: Difference) => void) => queries.push(done),
         agreed: new Map(),
       },
       reports: { all: () => [], of: () => undefined },
@@ -89,8 +89,8 @@ t.test("a former leader's answer counts even if it arrives after that node's res
     Object.assign(core, { leader: 3, term: 2 });
     // A node that has just started reports no sum.
     check.compare(1, { checkIndex: 0, answersHash: 0 } as PeerReport);
-    t.equal(check.holdsState, true, 'the node serves nothing while the question is open');
-    questions[0]!({ index: 5, digest: 1, outcome: 'a', text: '', answeredBy });
+    t.equal(check.holdsState, true, 'the node serves nothing while the query is open');
+    queries[0]!({ index: 5, digest: 1, outcome: 'a', text: '', answeredBy });
     const findings = check.findings().map(({ code }) => code);
     return { repairs: stateRepair.wantedIndex, serves: !check.holdsState, findings };
   };

@@ -39,7 +39,7 @@ t.test('each degree of doubt has its own restrictions', async (t) => {
   const restrictions = (holds: Holds): string[] => [
     ...(
       ['stopsReads', 'stopsSnapshots', 'stopsLeading', 'stopsLastSnapshot', 'stopsNewVersion'] as const
-    ).filter((question) => holds[question]),
+    ).filter((check) => holds[check]),
     ...(['catch-up', 'repair', 'completion', 'backup'] as const).filter((purpose) =>
       holds.stopsSending(purpose),
     ),

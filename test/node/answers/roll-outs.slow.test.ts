@@ -200,19 +200,19 @@ t.test('a leader that dies right after its answer is still right when it returns
   t.strictSame(await cluster.balances(), [-50, -50, -50]);
 });
 
-/** No question is answered, and perhaps the leader's reports miss one follower. Returns a function that ends this. */
+/** No query is answered, and perhaps the leader's reports miss one follower. Returns a function that ends this. */
 function silence(leader: SimNode, missesOne: boolean): () => void {
   const { prototype } = AnswerCheck;
-  const { compare, handleQuestion } = Object.getOwnPropertyDescriptors(prototype);
+  const { compare, handleQuery } = Object.getOwnPropertyDescriptors(prototype);
   const missed = new Set<AnswerCheck>();
   prototype.compare = function (from, report) {
     if (missesOne && from === leader.id && missed.size === 0) missed.add(this);
     if (from !== leader.id || !missed.has(this)) compare.value!.call(this, from, report);
   };
-  prototype.handleQuestion = function (from, question) {
-    if (question.isWitness === true) handleQuestion.value!.call(this, from, question);
+  prototype.handleQuery = function (from, query) {
+    if (query.isWitness === true) handleQuery.value!.call(this, from, query);
   };
-  return () => void Object.defineProperties(prototype, { compare, handleQuestion });
+  return () => void Object.defineProperties(prototype, { compare, handleQuery });
 }
 
 t.test('nodes that have only the sum of a dead leader serve nothing; each way out works', async (t) => {
@@ -305,7 +305,7 @@ t.test('they do not wait for a voter that has never led', async (t) => {
   }
 });
 
-t.test('if that leader is lost for good, an operator chooses', async (t) => {
+t.test('if that leader is lost permanently, an operator chooses', async (t) => {
   for (const keepsOdd of [true, false]) {
     const [cluster, , same, odd] = await unknownTruth(1);
     await cluster.settle([same, odd], keepsOdd ? odd : same);
@@ -409,7 +409,7 @@ t.test('a machine whose replicas all differ refuses commands until it is settled
     t.type(told, 'number');
     const refusal = await cluster.done(client.send(['stamp', 7]).catch((error: unknown) => error));
     t.match(refusal, { code: 'BUSY', message: /disagree/, outcome: 'not_applied' });
-    t.equal(await cluster.done(client.counter('other').add()), 1, 'the built-in types go on');
+    t.equal(await cluster.done(client.counter('other').add()), 1, 'the built-in types continue');
     const { nodes } = cluster.simulation;
     await cluster.settle(nodes, leader);
     await cluster.start(code, ...nodes);

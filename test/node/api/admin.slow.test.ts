@@ -72,9 +72,9 @@ t.test('a change that was made in part is not reported as not applied', async (t
   await outcome;
   t.match(next.status().config, { voters: [1, 2, 3], learners: [4] });
 
-  cluster.gate(4).goOn();
+  cluster.gate(4).resume();
   const again = await client.admin.add({ id: 4, address: cluster.peerAddress(4) });
-  t.match(again, { done: true, config: { voters: [1, 2, 3, 4] } }, 'asked again, it is carried out');
+  t.match(again, { done: true, config: { voters: [1, 2, 3, 4] } }, 'asked again, it is executed');
 });
 
 t.test('invalid fields are malformed, and an address without a node is refused', async (t) => {
@@ -129,7 +129,7 @@ t.test('leadership is transferred to the requested node and no other', async (t)
     code: 'UNREACHABLE',
     outcome: 'not_applied',
   });
-  t.equal(await client.stack('s').push(1), 1, 'and writes go on');
+  t.equal(await client.stack('s').push(1), 1, 'and writes continue');
 });
 
 t.test('a failed transfer has an unknown outcome, because the target may still take over', async (t) => {

@@ -43,7 +43,7 @@ await t.test('restore does not choose between the data and a cluster that began 
   const url = `${dir}/forked`;
   cpSync(backupTo.url, url, { recursive: true });
   const runtime = { ...systemRuntime, wallNow: () => Date.now() + 3 * 86_400_000 };
-  const options = { id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/anew`, runtime };
+  const options = { id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/fresh`, runtime };
   const node = await RaftNode.start({ ...options, backupTo: { url, waitForRestore: false } });
   await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
   await node.close();
@@ -126,7 +126,7 @@ for (const layout of ['own-volumes', 'shared-volume', 'one-host'])
       const commands = await Promise.all(
         logs.map(({ lines }) => until('the warning', () => suggestedIn(lines.join()))),
       );
-      // The third replica joins the restored majority by itself, under a new ID.
+      // The third replica joins the restored majority automatically, under a new ID.
       for (const command of commands.slice(0, layout === 'one-host' ? 1 : 2))
         t.match(await run(command), { code: 0 });
       const nodes = await Promise.all(starts);

@@ -53,7 +53,11 @@ for (const [key, text] of [
     t.strictSame([...one.store.objects.keys()], names);
     await restart(one, node, { key: `${OTHER_KEY}\n${KEY}` });
     await one.shipped();
-    t.equal((await listExtents(one.store.repository())).length, 1, 'with the key, it goes on without a gap');
+    t.equal(
+      (await listExtents(one.store.repository())).length,
+      1,
+      'with the key, it continues without a gap',
+    );
     await restart(one, node, { key: KEY });
     t.ok(await one.shipped(), 'so does a node that a rotation has not reached yet');
   });

@@ -179,7 +179,7 @@ await t.test('a node without a lasting disk can be replaced by one with other co
   t.strictSame([await cents('a'), await cents('b')], [101, 102]);
 });
 
-await t.test('one whose predecessor has left no last base says how to go on', async (t) => {
+await t.test('one whose predecessor has left no last base says how to continue', async (t) => {
   const { dir, store } = places(t);
   const backupTo = { store, intervalMs: 10, restoreIfEmpty: true };
   const first = await start(

@@ -157,7 +157,7 @@ await t.test(
   },
 );
 
-await t.test('a node that goes on serving ships a base when another has reported damage', async (t) => {
+await t.test('a node that continues serving ships a base when another has reported damage', async (t) => {
   const store = new MemoryStore();
   const reasons: unknown[] = [];
   const note = ({ why }: { why?: unknown }): void => void reasons.push(why);

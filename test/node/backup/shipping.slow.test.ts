@@ -218,7 +218,7 @@ await t.test('an idle cluster makes no requests for an hour', async (t) => {
   t.equal(cluster.store.requests, requests);
   const extent = async (): Promise<Extent> => (await listExtents(cluster.store.repository()))[0]!;
   const resting = await extent();
-  t.ok(resting.isResting, 'but it has said that it goes on');
+  t.ok(resting.isResting, 'but it has said that it continues');
   const node = cluster.simulation.leader!;
   node.run(() => void node.raft!.close());
   await cluster.simulation.run(1000);

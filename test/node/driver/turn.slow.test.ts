@@ -87,7 +87,7 @@ t.test('no answer leaves before a quorum has synced its command', async (t) => {
     return done;
   });
   t.equal(await next, 2);
-  for (const gate of gates) gate.goOn();
+  for (const gate of gates) gate.resume();
 });
 
 t.test('no answer leaves early with many commands and disks in random order', async (t) => {
@@ -116,7 +116,7 @@ t.test('no answer leaves early with many commands and disks in random order', as
   );
   t.ok(disks.every((count) => count! >= 2));
   t.ok(disks.includes(2), 'and none waited for all disks');
-  for (const gate of gates) gate.goOn();
+  for (const gate of gates) gate.resume();
 });
 
 t.test('after a failed fsync, a leader acknowledges nothing, reports it and stops at once', async (t) => {
@@ -156,7 +156,7 @@ t.test('a failed fsync of a follower is not counted', async (t) => {
   t.match(sick!.failure, { code: 'LOG_FAILED' });
   await cluster.until('the leader’s disk', () => disksWith(cluster, valueOf(0)) === 1);
   t.notOk(answered, 'written by two, synced by one');
-  cluster.gate(slow!.id).goOn();
+  cluster.gate(slow!.id).resume();
   t.equal(await answer, 2);
 });
 

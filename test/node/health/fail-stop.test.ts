@@ -59,7 +59,7 @@ async function setUp(
     ),
   );
   t.teardown(async () => {
-    for (const gate of gates) gate.goOn();
+    for (const gate of gates) gate.resume();
     await Promise.all(nodes.map((node) => node.close({ transfer: false })));
   });
   return { nodes, gates, logs };
@@ -196,7 +196,7 @@ t.test('a callback for room that throws affects neither the node nor other callb
   let told = 0;
   node.onRoom(bug);
   node.onRoom(() => told++);
-  gate.goOn();
+  gate.resume();
   t.equal((await answer).status, Status.ok);
   await until('the others to be told', () => told === 1);
   t.equal(node.failure, null);
@@ -218,7 +218,7 @@ t.test('a cancelled callback for room is not called', async (t) => {
   });
   const stopNext = node.onRoom(() => told.push(2));
   node.onRoom(() => told.push(3));
-  gate.goOn();
+  gate.resume();
   await answer;
   await until('the others to be told', () => told.includes(3));
   t.strictSame(told, [1, 3]);

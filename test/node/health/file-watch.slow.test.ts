@@ -209,7 +209,7 @@ t.test('page files that a copy has left empty are given up only on request', asy
   await t.resolves(start(), 'one request is enough');
 });
 
-t.test('a lone replica warns if its directory is gone, before it begins anew', async (t) => {
+t.test('a lone replica warns if its directory is gone, before it starts a new cluster', async (t) => {
   const dataDir = testDir(t);
   const warnings: string[] = [];
   const logger = { ...silent, warn: (_: object, message: string) => void warnings.push(message) };

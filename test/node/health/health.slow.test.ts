@@ -29,7 +29,7 @@ t.test('a leader with a blocked disk transfers leadership, and does not campaign
     if (node.id !== leader.id) await cluster.stop(node.id, { transfer: false });
   await cluster.elapse(4);
   t.equal(leader.status().term, term, 'alone it does not campaign either');
-  cluster.gate(leader.id).goOn();
+  cluster.gate(leader.id).resume();
   await cluster.until('its disk is well', () => leader.explain().findings.every((f) => f.topic !== 'disk'));
 });
 
@@ -72,7 +72,7 @@ t.test('a leader with a slow disk keeps to its memory limit, even if others comm
   const room = new Promise<void>((resolve) => {
     leader.onRoom(resolve);
   });
-  cluster.gate(leader.id).goOn();
+  cluster.gate(leader.id).resume();
   await room;
   t.notOk(leader.saturated);
 });

@@ -177,7 +177,7 @@ t.test('after a power failure before the quarantine is durable, the leader still
   const image = disk.fork();
   image.crash(() => 0);
   await cluster.stop(victim);
-  gate.goOn();
+  gate.resume();
   putBack(disk, image);
   cluster.onFrame = () => undefined;
   cluster.errors.length = 0;

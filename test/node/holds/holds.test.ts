@@ -16,7 +16,7 @@ function holdsOf(...all: Partial<NodeHold>[]): Holds {
 }
 
 t.test('one hold is enough to stop something, and it stops nothing else', async (t) => {
-  const questions = [
+  const checks = [
     'stopsProposals',
     'stopsReads',
     'stopsSnapshots',
@@ -25,36 +25,36 @@ t.test('one hold is enough to stop something, and it stops nothing else', async 
     'stopsLastSnapshot',
     'stopsNewVersion',
   ] as const;
-  for (const question of questions) {
+  for (const check of checks) {
     let isInForce = true;
-    const holds = holdsOf({ [question]: () => false }, {}, { [question]: () => isInForce });
-    const stopped = (): string[] => questions.filter((one) => holds[one]);
-    t.strictSame(stopped(), [question]);
+    const holds = holdsOf({ [check]: () => false }, {}, { [check]: () => isInForce });
+    const stopped = (): string[] => checks.filter((one) => holds[one]);
+    t.strictSame(stopped(), [check]);
     isInForce = false;
     t.strictSame(stopped(), []);
   }
 });
 
 t.test('the lowest index counts, and no hold is asked after one that stops all entries', async (t) => {
-  for (const question of ['applyLimit', 'keepsLogAfter'] as const) {
+  for (const check of ['applyLimit', 'keepsLogAfter'] as const) {
     const lowest = (...indexes: number[]): number =>
-      holdsOf(...indexes.map((index) => ({ [question]: () => index })))[question];
+      holdsOf(...indexes.map((index) => ({ [check]: () => index })))[check];
     t.strictSame([lowest(), lowest(9, 4, 7), lowest(0, NaN)], [Infinity, 4, 0]);
     t.throws(() => lowest(NaN), { name: 'InvariantError' });
   }
 });
 
 t.test('a client gets the error of the first hold in the stated order', async (t) => {
-  for (const question of ['readRefusal', 'writeRefusal', 'proposalRefusal'] as const) {
+  for (const check of ['readRefusal', 'writeRefusal', 'proposalRefusal'] as const) {
     const holds = new Holds(['first', 'second']);
     const inForce = new Set(['unlisted', 'second', 'first']);
     for (const name of inForce)
-      holds.register({ name, [question]: () => (inForce.has(name) ? refusal(name) : null) });
+      holds.register({ name, [check]: () => (inForce.has(name) ? refusal(name) : null) });
     for (const name of ['first', 'second', 'unlisted']) {
-      t.strictSame(holds[question], refusal(name));
+      t.strictSame(holds[check], refusal(name));
       inForce.delete(name);
     }
-    t.equal(holds[question], null);
+    t.equal(holds[check], null);
   }
 });
 

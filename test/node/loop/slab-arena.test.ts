@@ -99,6 +99,6 @@ t.test('all slabs of a load are reused, and those that are not needed later are 
   const left = inBoth(load(100), first);
   t.ok(left < 90 && left >= 70, `${left} of 100 are left when half of them were not needed for a while`);
   for (let i = 0; i < 20; i++) arena.trim();
-  t.equal(inBoth(load(100), first), 8, 'some are kept for good');
+  t.equal(inBoth(load(100), first), 8, 'some are kept permanently');
   t.end();
 });

@@ -19,5 +19,5 @@ t.test('no member is added whose removal would make the configuration unreadable
   t.strictSame(planMembership(after(MAX_RETIRED - 3), adding).joining, [3]);
   const full = after(MAX_RETIRED - 2);
   t.throws(() => planMembership(full, adding), { code: 'BAD_OPTION', message: /restore a backup/ });
-  t.ok(planMembership(full, { voters: [1] }).changes, 'removals go on');
+  t.ok(planMembership(full, { voters: [1] }).changes, 'removals continue');
 });

@@ -150,7 +150,7 @@ t.test('a plan does not undo the change of another leader that was made after it
   const members = [{ id: moving, peerAddress: `127.0.0.1:${port}` }];
   const overtaken = planner.reconfigure({ voters: [1, 2, 3, 4], members });
   const outcome = t.rejects(overtaken, { code: 'CONFIG_MISMATCH', outcome: 'not_applied' });
-  await cluster.until('the question', () => asked.length > 0);
+  await cluster.until('the query', () => asked.length > 0);
   await planner.transferLeadershipTo(other);
   const voters = [1, 2, 3, 4].filter((id) => id !== demoted);
   await cluster.node(other).reconfigure({ voters, learners: [demoted] });
@@ -262,7 +262,7 @@ t.test('a change that a dead leader has made in part is completed when it is req
       });
     }
   });
-  for (const id of voters) cluster.gate(id).goOn();
+  for (const id of voters) cluster.gate(id).resume();
   t.match(await again, {
     done: true,
     changed: false,
@@ -281,7 +281,7 @@ t.test('a request that repeats a change in progress gets its result', async (t) 
   const again = leader.reconfigure({ ...target, voters: [4, 3, 2, 1] });
   await t.rejects(leader.reconfigure({ voters: [1, 2] }), { code: 'CHANGE_PENDING' }, 'not so another one');
   await t.rejects(leader.reconfigure(target, { dryRun: true }), { code: 'CHANGE_PENDING' });
-  cluster.gate(4).goOn();
+  cluster.gate(4).resume();
   t.match(await again, { done: true, changed: true, config: { voters: [1, 2, 3, 4] } });
   t.equal(await again, await first);
 });

@@ -66,7 +66,7 @@ t.test('with 4 copies of 5 and two nodes down, writes wait until the number is r
   );
   // The writer's own read would wait for its write.
   await using reader = Client.local(leader);
-  t.equal(await reader.stack('s').top(), 'a', 'reads go on');
+  t.equal(await reader.stack('s').top(), 'a', 'reads continue');
   t.match(leader.explain(), {
     healthy: false,
     summary:
@@ -127,6 +127,6 @@ t.test('a write is stored in two zones', async (t) => {
       .explain()
       .findings.some(({ message }) => /durable on 2 nodes in 2 zones.*every voter in zone b/.test(message)),
   );
-  for (const id of far) cluster.gate(id).goOn();
+  for (const id of far) cluster.gate(id).resume();
   await write;
 });

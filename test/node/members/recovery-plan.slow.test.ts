@@ -54,8 +54,8 @@ t.test('during a change, a majority of only one set of voters may lack acknowled
         config: { value: changing },
       }),
     ) as SalvagedLog[];
-  t.match(planRecovery(survivors([1, 2])), { mayLose: true, quorumLeft: false }, 'the new three went on');
-  t.match(planRecovery(survivors([4, 5])), { mayLose: true, quorumLeft: false }, 'the old three went on');
+  t.match(planRecovery(survivors([1, 2])), { mayLose: true, quorumLeft: false }, 'the new three continued');
+  t.match(planRecovery(survivors([4, 5])), { mayLose: true, quorumLeft: false }, 'the old three continued');
   t.match(planRecovery(survivors([1, 3, 4])), { mayLose: false, quorumLeft: true });
 });
 

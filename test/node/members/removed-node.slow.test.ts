@@ -77,7 +77,7 @@ t.test('its callers are refused at once', async (t) => {
     t.match((await Promise.all(pushes)).at(-1), refusal);
     await t.rejects(client.stack('s').size(), refusal);
     await t.rejects(client.admin.transferLeadershipTo(), refusal);
-    t.equal((await client.status()).id, node.id, 'questions about the node are answered');
+    t.equal((await client.status()).id, node.id, 'queries about the node are answered');
   }
   await t.rejects(node.backup({ timeoutMs: HOUR_MS }), refusal);
   for (const path of ['/sPush', '/sSize']) {

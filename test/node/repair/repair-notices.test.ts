@@ -46,7 +46,7 @@ t.test('a node keeps its snapshot for a peer that it can still go back for', asy
   }
 });
 
-t.test('it does so for a moment after the peer has gone on, and never for ever', async (t) => {
+t.test('it does so for a moment after the peer has continued, and never for ever', async (t) => {
   const [notices, at] = follower();
   for (const index of [7, 0]) notices.handle(2, blockedAt(index));
   t.ok(notices.keepsSnapshot);

@@ -233,7 +233,7 @@ t.test('too few replicas begin no cluster, and wrong options are refused at once
     await t.rejects(replicas.start(wrong as Settings), { code: 'BAD_OPTION', message });
 });
 
-t.test('a node that had a number goes on as a replica', async (t) => {
+t.test('a node that had a number continues as a replica', async (t) => {
   const replicas = new Replicas(t, { voters: 1, ...quick });
   const dataDir = path.join(replicas.dataDir, '1');
   const numbered = await RaftNode.start({

@@ -124,7 +124,7 @@ t.test('writes behind a staged call survive a change of leader', async (t) => {
   const before = leader.status().lastIndex;
   await cluster.until('the pieces are in the log', () => leader.status().lastIndex > before);
   const stopped = cluster.stop(leader.id, { transfer: false });
-  for (const id of [1, 2, 3]) cluster.gate(id).goOn();
+  for (const id of [1, 2, 3]) cluster.gate(id).resume();
   await stopped;
   t.match(await calls, [{ reason: { code: 'TOO_LARGE' } }, { value: 2 }]);
 });

@@ -80,7 +80,7 @@ t.test('with a disk that takes nothing, it goes back as soon as there is room', 
   const popping = popAndLeave('parcels');
   await until('the pop to be in the log', () => node.status().lastIndex > lastIndex);
   setFree(cluster, 1, FULL_DISK_BYTES);
-  cluster.gate(1).goOn();
+  cluster.gate(1).resume();
   await until('the pop', async () => (await client.stack('parcels').size()) === 0);
   await untilPushes('DISK_FULL');
   t.equal(await client.stack('parcels').push('only one', once), 1);

@@ -12,7 +12,7 @@ const QUERY_BYTES = 100;
 const ANSWER_BYTES = 3 << 20;
 const MAX_ASIDE_BYTES = 10 * QUERY_BYTES;
 
-/** Reads of a node, the questions nobody waits for any more, and the queries that were answered, in order. */
+/** Reads of a node, the requests for a read index that nobody waits for any more, and the queries that were answered, in order. */
 function setUp(runtime: object = systemRuntime): {
   reads: PendingReads;
   lost: number[];

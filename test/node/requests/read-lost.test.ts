@@ -54,14 +54,14 @@ t.test('a read whose request cannot be sent is refused at once', async (t) => {
 
 t.test('a read is refused when the connection of its request is lost', async (t) => {
   const { way, cluster, leader, follower, caller } = await asking(t);
-  // The question arrives, the answer does not.
+  // The query arrives, the answer does not.
   way.cut = leader.id;
   let asked = false;
   cluster.onFrame = (to, bytes, start) => {
     if (to === leader.id && peerFrameKind(bytes, start) === PeerKind.readRequest) asked = true;
   };
   const answer = caller.query(StackOp.size, 's');
-  await until('the question to arrive', () => asked);
+  await until('the query to arrive', () => asked);
   t.equal(caller.waiting, 1);
   cluster.inbox(follower.id).onDown(leader.id, Lane.control);
   t.equal((await answer).status, Status.noLeader);

@@ -6,7 +6,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { CounterOp } from '../../../lib/data/counters/operations.ts';
 import { wrapMachine } from '../../../lib/machine/combined/wrap-machine.ts';
-import { spaceUseOf } from '../../../lib/machine/questions.ts';
+import { spaceUseOf } from '../../../lib/machine/lookups.ts';
 import { judge, type Shortage } from '../../../lib/node/shortage/policy.ts';
 import { Reserve, RESERVE_BYTES } from '../../../lib/node/shortage/reserve.ts';
 import { nodeWithin } from '../../../lib/operations/namespace-view.ts';

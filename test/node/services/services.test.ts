@@ -47,7 +47,7 @@ t.test(
       }),
     });
     t.teardown(() => node.close());
-    await Client.local(node).requestWriter.admin({ op: 'ringIn', ms: 50 }, 'adminQuestion', undefined);
+    await Client.local(node).requestWriter.admin({ op: 'ringIn', ms: 50 }, 'adminQuery', undefined);
     await until('the turn', () => calls.includes('ring'));
     t.ok(node.explain().findings.some(({ message }) => message === 'start,ring'));
     await node.close();

@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { AbsentFiles } from '../../../lib/node/snapshots/absent-files.ts';
 
-t.test('60,000 files are opened a few in each turn, and not for each question', async (t) => {
+t.test('60,000 files are opened a few in each turn, and not for each query', async (t) => {
   const all = Array.from({ length: 60_000 }, (_, i) => ({ number: i + 1, liveBytes: 1, writtenBytes: 1 }));
   let [missing, opened, nowMs] = [59_999, 0, 0];
   const absenceOf = ({ file }: { file: number }): string | null => {

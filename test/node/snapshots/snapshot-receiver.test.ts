@@ -135,7 +135,7 @@ t.test('another snapshot of the same entry is fetched from its beginning', async
   const digest = await digestOf(CONTENT);
   t.equal((await begin(digest)).nextOffset, 0);
   await chunk(0, CONTENT.subarray(0, 400));
-  t.equal((await begin(digest)).nextOffset, 400, 'the same one goes on');
+  t.equal((await begin(digest)).nextOffset, 400, 'the same one continues');
   t.equal((await chunk(400, CONTENT.subarray(400))).status, SnapshotStatus.installed);
   t.equal(installed(), 1);
 });

@@ -152,7 +152,7 @@ t.test('a log that may be faster with warm caches gets the rest of its trial ear
   pass(1500, null);
   parts.backlog.observedMs = 2500;
   shortcut.handle(1, OFFER);
-  t.equal(calls.length, 2, 'the trial goes on');
+  t.equal(calls.length, 2, 'the trial continues');
   parts.backlog.observedMs = 3500;
   shortcut.handle(1, OFFER);
   pass(9000, 70);

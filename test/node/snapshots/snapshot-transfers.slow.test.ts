@@ -189,7 +189,7 @@ t.test('a failed transfer is not started again at once', async (t) => {
     await rig.run(1);
     rig.transfers.sweep(1000);
   }
-  t.equal(await contentOf(rig, 2), MIB, 'it is begun again by itself');
+  t.equal(await contentOf(rig, 2), MIB, 'it is begun again automatically');
 });
 
 t.test('a follower without disk space for a snapshot reports that', async (t) => {
@@ -214,7 +214,7 @@ t.test('a partial snapshot is deleted once the log makes it unnecessary', async 
   core.commitIndex = META.index - 1;
   receiver.sweep();
   await settle();
-  t.equal(pieces().length, 1, 'it may go on where it was');
+  t.equal(pieces().length, 1, 'it may continue where it was');
   core.commitIndex = META.index;
   receiver.sweep();
   await settle();

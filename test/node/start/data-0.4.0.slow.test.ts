@@ -52,10 +52,12 @@ t.test('a directory of a node that was killed', async (t) => {
         taken.map(({ value, isLastTry }) => [value, isLastTry]),
         [
           ['limited by its queue', true],
+          // oxlint-disable-next-line cordwood/words -- the fixture contains this value
           ['limited by itself', false],
         ],
       );
       await taken[1]!.giveBack(0);
+      // oxlint-disable-next-line cordwood/words -- the fixture contains this value
       t.match(await queue.take(), { value: 'limited by itself', isLastTry: true });
       const postponed = await client.queue(`${place} postponed`).take();
       t.equal(await postponed!.postpone(new Error('not yet')), 2000, 'the second pause is twice the first');

@@ -16,7 +16,7 @@ t.test('a disconnected client gets no answers to earlier requests, but all to la
     void caller.command(StackOp.push, 's', 'before');
     void caller.query(StackOp.top, 's');
     node.detach(caller);
-    // In the same batch, and with the same question.
+    // In the same batch, and with the same query.
     const answers = [caller.command(StackOp.push, 's', 'after'), caller.query(StackOp.top, 's')];
     for (const { status } of await Promise.all(answers)) t.equal(status, Status.ok);
     t.equal(caller.waiting, 2, 'what it asked before');

@@ -7,7 +7,7 @@ import { RaftNode } from '../../../lib/built-in/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 
-t.test('a node does not go on alone beside a new cluster of the nodes that its list adds', async (t) => {
+t.test('a node does not continue alone beside a new cluster of the nodes that its list adds', async (t) => {
   const dataDir = path.join(testDir(t), 'data');
   const cluster = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const start = (list: string[]): Promise<RaftNode> =>

@@ -41,7 +41,7 @@ t.test('explain shows which of two sets of voters has no majority during a chang
   leader.reconfigure({ voters: [left] }, { force: true }).catch(() => undefined);
   const node = cluster.node(left);
   await cluster.until('the change to arrive', () => node.core.config.outgoing.length > 0);
-  cluster.gate(left).goOn();
+  cluster.gate(left).resume();
   await Promise.all([cluster.stop(leader.id, { transfer: false }), cluster.stop(gone, { transfer: false })]);
   await cluster.until('the others to be missed', () => node.status().leader === null);
   const missing = [leader.id, gone].sort();

@@ -158,7 +158,7 @@ export class SnapshotRig {
     await writer.commit();
   }
 
-  /** Breaks the connection to a follower, or mends it. */
+  /** Breaks the connection to a follower, or restores it. */
   link(id: number, up: boolean): void {
     const follower = this.followers.get(id)!;
     Object.assign(follower, { up, busyUntilMs: 0, breaks: follower.breaks + 1 });

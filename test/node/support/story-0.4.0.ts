@@ -1,4 +1,4 @@
-// Run by itself, this writes test/fixtures/data-0.4.0.json.gz to stdout: what has a new format in version 0.4.0. What is in the
+// Run directly, this writes test/fixtures/data-0.4.0.json.gz to stdout: what has a new format in version 0.4.0. What is in the
 // repository must stay as it is.
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
@@ -46,7 +46,7 @@ export async function withNode(
 
 export const ORDER = { undoOnCancel: true } as const;
 
-/** `effects` gets the steps that are carried out. */
+/** `effects` gets the steps that are executed. */
 export const orderCode =
   (effects: string[]) =>
   async (run: WorkflowRun): Promise<string> => {
@@ -71,6 +71,7 @@ async function live(client: Client, place: string): Promise<void> {
   const queue = client.queue(place);
   await queue.set({ maxRuns: 2 });
   await queue.push('limited by its queue');
+  // oxlint-disable-next-line cordwood/words -- the fixture contains this value
   await queue.push('limited by itself', { maxRuns: 3 });
   for (const job of await queue.takeMany(2)) await job.giveBack(0);
   const postponed = client.queue(`${place} postponed`);

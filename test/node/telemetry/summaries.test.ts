@@ -53,12 +53,12 @@ function mailbox() {
   };
   const summaries = (): [to: number, summary: NodeSummary][] =>
     sent.splice(0).map(([to, frame]) => [to, decodeSummary(frame, 0, frame.length)[0]]);
-  const questions = (): [to: number, watch: Watch][] =>
+  const queries = (): [to: number, watch: Watch][] =>
     sent
       .splice(0)
       .filter(([, frame]) => peerFrameKind(frame, 0) === PeerKind.watch)
       .map(([to, frame]) => [to, decodeWatch(frame, 0, frame.length)]);
-  return { transport, sent, summaries, questions };
+  return { transport, sent, summaries, queries };
 }
 
 t.test('a node reports changes at most once a second, and needs no timer when idle', async (t) => {
@@ -113,7 +113,7 @@ t.test('summaries are passed on to nodes that asked for them', async (t) => {
   const frame = frameOf({ ...summary, id: 3 }, 0);
   summaries();
   sender.handleSummary(3, frame, 0, frame.length);
-  t.match(summaries(), [[2, { id: 3 }]], 'a question without a list keeps the old one');
+  t.match(summaries(), [[2, { id: 3 }]], 'a query without a list keeps the old one');
   sender.handleSummary(4, frame, 0, frame.length);
   t.equal(sent.length, 0, 'a summary is passed on only once');
   sender.lost(2);
@@ -123,7 +123,7 @@ t.test('summaries are passed on to nodes that asked for them', async (t) => {
 
 t.test('summaries are requested only from connected nodes, and rarely', async (t) => {
   const runtime = new ManualRuntime();
-  const { transport, questions } = mailbox();
+  const { transport, queries } = mailbox();
   const connected = new Set([2]);
   const members = [1, 2, 4].map((id) => ({ id, peerAddress: `n${id}:1` }));
   const nodes = summariesOf({
@@ -134,19 +134,19 @@ t.test('summaries are requested only from connected nodes, and rarely', async (t
     core: { config: { members }, commitIndex: 0 },
   });
   nodes.look();
-  t.strictSame(questions(), [[2, { forMs: 60_000, beyond: [4] }]]);
+  t.strictSame(queries(), [[2, { forMs: 60_000, beyond: [4] }]]);
   for (let second = 0; second < 40; second++) {
     runtime.advance(1_000);
     nodes.look();
   }
-  t.strictSame(questions(), [], 'an idle cluster is not disturbed');
+  t.strictSame(queries(), [], 'an idle cluster is not disturbed');
   runtime.advance(10_000);
   nodes.look();
-  t.equal(questions().length, 1);
+  t.equal(queries().length, 1);
   connected.add(4);
   nodes.look();
   t.strictSame(
-    questions().map(([to, { beyond }]) => [to, beyond]),
+    queries().map(([to, { beyond }]) => [to, beyond]),
     [
       [2, []],
       [4, []],
@@ -154,7 +154,7 @@ t.test('summaries are requested only from connected nodes, and rarely', async (t
     'nobody is out of reach any more',
   );
   nodes.handleWatch(2, { forMs: 1, beyond: [3, 4] });
-  t.strictSame(questions(), [[4, { forMs: 60_000 }]]);
+  t.strictSame(queries(), [[4, { forMs: 60_000 }]]);
 });
 
 t.test('differences between clocks are corrected', async (t) => {

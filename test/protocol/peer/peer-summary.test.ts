@@ -46,9 +46,9 @@ t.test('a summary and the request for it are decoded unchanged', async (t) => {
   const bytes = out.take();
   t.strictSame(decodeSummary(bytes, 0, bytes.length), [summary, 1_700_000_000_002]);
   for (const watch of [{ forMs: 60_000, beyond: [3] }, { forMs: 1 }]) {
-    const question = new ByteWriter(64);
-    encodeWatch(question, watch);
-    const asked = question.take();
+    const query = new ByteWriter(64);
+    encodeWatch(query, watch);
+    const asked = query.take();
     t.strictSame(decodeWatch(asked, 0, asked.length), watch);
   }
 });

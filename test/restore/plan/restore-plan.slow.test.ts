@@ -178,7 +178,7 @@ await t.test('a command that is declined or refused does not stop another restor
     t.teardown(() => ended.child.kill());
     let stderr = '';
     ended.child.stderr!.on('data', (text: string) => (stderr += text));
-    await until('the question', () => stderr.includes('Type yes'));
+    await until('the prompt', () => stderr.includes('Type yes'));
     return (answer) => (ended.child.stdin!.end(`${answer}\n`), ended);
   };
   const other = new CopyProgress(client, ['a merge'], { clusterId: 'any', index: 1 });

@@ -1,5 +1,5 @@
 // @shares-process
-// Undo and restore bring back the same jobs, or say beforehand that they cannot.
+// Undo and restore recover the same jobs, or say beforehand that they cannot.
 import { writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';

@@ -1,5 +1,5 @@
 // @shares-process
-// The advice of `LAST_COPY` brings back a value that was only in the log of a member.
+// The advice of `LAST_COPY` restores a value that was only in the log of a member.
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { RaftNode } from '../../../lib/index.ts';

@@ -139,22 +139,25 @@ await t.test('an export names the gaps, and has the data around them', async (t)
   t.strictSame(text.match(/(?<="name":"values","key":"key )\d/g), ['0', '1', '3', '4']);
 });
 
-await t.test('--keep goes on pruning, and keeps each backup that has more than all later ones', async (t) => {
-  const series = `${dir}/series`;
-  mkdirSync(series);
-  const names = ['01.backup', '02.backup', '03.backup.1.gaps', '04.backup.1.gaps', '05.backup.99.gaps'].map(
-    (name) => `cordwood-2020-01-${name.replace('.', 'T00-00-00-000Z.')}`,
-  );
-  for (const name of names) writeFileSync(`${series}/${name}`, 'old');
-  t.match(await host.run(['backup', series, '--keep', '2', '--addr', server.address]), {
-    code: 0,
-    stderr: /--keep also keeps the last complete backup/,
-  });
-  t.match(readdirSync(series).sort(), {
-    length: 4,
-    0: names[1],
-    1: names[3],
-    2: names[4],
-    3: /\.backup\.\d+\.gaps$/,
-  });
-});
+await t.test(
+  '--keep continues pruning, and keeps each backup that has more than all later ones',
+  async (t) => {
+    const series = `${dir}/series`;
+    mkdirSync(series);
+    const names = ['01.backup', '02.backup', '03.backup.1.gaps', '04.backup.1.gaps', '05.backup.99.gaps'].map(
+      (name) => `cordwood-2020-01-${name.replace('.', 'T00-00-00-000Z.')}`,
+    );
+    for (const name of names) writeFileSync(`${series}/${name}`, 'old');
+    t.match(await host.run(['backup', series, '--keep', '2', '--addr', server.address]), {
+      code: 0,
+      stderr: /--keep also keeps the last complete backup/,
+    });
+    t.match(readdirSync(series).sort(), {
+      length: 4,
+      0: names[1],
+      1: names[3],
+      2: names[4],
+      3: /\.backup\.\d+\.gaps$/,
+    });
+  },
+);

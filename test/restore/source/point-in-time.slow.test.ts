@@ -130,7 +130,7 @@ await t.test('a time after the end of the backup replaces nothing', async (t) =>
 });
 
 await t.test(
-  'a merge that was interrupted goes on, adds nothing twice, and keeps newer settings',
+  'a merge that was interrupted continues, adds nothing twice, and keeps newer settings',
   async (t) => {
     const busy = Client.local(node, { namespace: 'busy' });
     t.teardown(() => busy.close());

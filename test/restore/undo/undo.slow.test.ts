@@ -101,7 +101,7 @@ await t.test('an undo that was interrupted adds nothing twice', async (t) => {
   t.match(await queue.status(), { waiting: 299 });
 });
 
-await t.test('a deleted run goes on where it was', async (t) => {
+await t.test('a deleted run continues where it was', async (t) => {
   let charges = 0;
   const workflow = clientOf('runs').workflow('order', async (run) => [
     await run.step('charge', () => ++charges),
@@ -450,7 +450,7 @@ await t.test('a clear comes back with all its pieces, once, and nothing newer is
   t.match(await undo(entry!, '--dry-run'), { outcome: 'dryRun', left: [/"a1"/, /"a2"/] });
   t.match(await cordwood('undo', url, entry!), {
     code: 2,
-    stdout: /brings back map orders/,
+    stdout: /restores +map orders/,
     stderr: /--yes/,
   });
   t.equal(await orders.count(), before);
@@ -470,7 +470,7 @@ await t.test('a clear comes back with all its pieces, once, and nothing newer is
   });
 });
 
-await t.test('each discard brings back its own jobs, as failed ones', async (t) => {
+await t.test('each discard restores its own jobs, as failed ones', async (t) => {
   const queue = clientOf('discard').queue('pay');
   await queue.push('old', { key: 'k' });
   await queue.pushMany(numbers(2100));

@@ -35,7 +35,7 @@ t.test('after the end of a connection, no listener for its rights is left', asyn
   t.equal(getEventListeners(signal, 'abort').length, 1);
   auth.close();
   t.equal(getEventListeners(signal, 'abort').length, 0);
-  t.equal(getEventListeners(auth.lossOf('read').late, 'abort').length, 0, 'nor for a request that goes on');
+  t.equal(getEventListeners(auth.lossOf('read').late, 'abort').length, 0, 'nor for a request that continues');
 });
 
 t.test('a connection remembers a token only as long as the file stays the same', async (t) => {

@@ -220,7 +220,7 @@ for (const [place, server] of servers) {
     for (const [right, token] of tokens) {
       for (const [route, needed] of Object.entries(ROUTES)) {
         const [method = '', path = ''] = route.split(' ');
-        // Nothing that this asks for is carried out: a right is all that it can lack.
+        // Nothing that this asks for is executed: a right is all that it can lack.
         const body = method === 'POST' ? '{"target":"none"}' : undefined;
         const headers = { 'content-type': 'application/json', ...bearer(token) };
         const answer = await ask(server.port, path.replace(':name', 'a'), {

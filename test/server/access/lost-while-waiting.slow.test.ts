@@ -50,7 +50,7 @@ t.test('a watch of a map ends when its caller loses the right', async (t) => {
   t.match(await first, { value: { value: 'public' } });
   const next = events.next();
   next.catch(() => undefined);
-  await client.stack('s').push('behind the question of the watch');
+  await client.stack('s').push('behind the query of the watch');
   await narrow('watcher', ['write']);
   await local.map('m').put('k', 'secret');
   await t.rejects(next, { code: 'UNAUTHORIZED' });
@@ -135,7 +135,7 @@ t.test('HTTP requests that wait for a leader or an answer end when the right is 
   fake.setLeader(leader);
 
   await change(['read', 'write']);
-  t.match((await push()).text, '"size":1', 'the early one was never carried out');
+  t.match((await push()).text, '"size":1', 'the early one was never executed');
   fake.holding = true;
   const late = push();
   await until('it to be on its way', () => fake.waiting === 1);
@@ -152,7 +152,7 @@ t.test('HTTP requests that wait for a leader or an answer end when the right is 
     ask(other.port, '/v1/stacks/s/top', { headers }),
     ask(other.port, '/sTop', { body: 's', headers: { ...headers, accept: 'application/json' } }),
   ];
-  await until('the questions to be on their way', () => fake.waiting === 3);
+  await until('the queries to be on their way', () => fake.waiting === 3);
   await change([]);
   fake.holding = false;
   fake.work();

@@ -49,11 +49,7 @@ t.test(
     second.socket.write(
       Buffer.concat([frame((out) => encodeLogin(out, 0, greedy)), frame((out) => encodePing(out, 1))]),
     );
-    t.match(
-      await second.frame(3),
-      { requestId: 1, status: Status.ok },
-      'questions about the node do not wait',
-    );
+    t.match(await second.frame(3), { requestId: 1, status: Status.ok }, 'queries about the node do not wait');
 
     const headers = { authorization: `Bearer ${other}` };
     for (let i = 0; i < 100; i++)
@@ -121,10 +117,10 @@ t.test('a connection that only asks about the cluster never waits', async (t) =>
   const { port } = await openServer(t, { requestsPerSecondPerAddress: 1 });
   const client = new BinaryClient(port);
   t.teardown(() => client.destroy());
-  const questions = 5_000;
+  const queries = 5_000;
   client.socket.write(
-    Buffer.concat(Array.from({ length: questions }, (_, i) => frame((out) => encodePing(out, i)))),
+    Buffer.concat(Array.from({ length: queries }, (_, i) => frame((out) => encodePing(out, i)))),
   );
-  await client.frame(questions + 1);
-  t.equal(client.frames.length, questions + 1);
+  await client.frame(queries + 1);
+  t.equal(client.frames.length, queries + 1);
 });

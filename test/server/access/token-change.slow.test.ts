@@ -45,7 +45,7 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
         other.stack('inbox').push(1),
         other.map('prices').put('tea', 1),
       ]);
-      await until('all go on', () => errors.length > 0 || Object.values(seen).every((count) => count > 0));
+      await until('all continue', () => errors.length > 0 || Object.values(seen).every((count) => count > 0));
       t.strictSame(errors, []);
       t.notOk(held.signal.aborted, 'the lock is still held');
       stop.abort();
@@ -60,7 +60,7 @@ for (const [name, isInTime] of [
   ['blog', false],
 ] as const)
   t.test(
-    `everything goes on if the client gets its new token ${isInTime ? 'in time' : 'late'}`,
+    `everything continues if the client gets its new token ${isInTime ? 'in time' : 'late'}`,
     async (t) => {
       const tokenFile = path.join(testDir(t), 'token');
       const user = await shared.user(name, { namespace: name });

@@ -84,8 +84,8 @@ t.test('an interrupted backup does not look complete', async (t) => {
 });
 
 t.test('invalid data after the request gets no answer in the middle of a backup', async (t) => {
-  let goOn: () => void = () => {};
-  const gate = new Promise<void>((resolve) => (goOn = resolve));
+  let resume: () => void = () => {};
+  const gate = new Promise<void>((resolve) => (resume = resolve));
   node.pieces = async function* () {
     yield MIB;
     await gate;
@@ -99,7 +99,7 @@ t.test('invalid data after the request gets no answer in the middle of a backup'
   await new Promise((resolve) => socket.write('\0\x01\r\n\r\n', resolve));
   // A round trip through the same server: the rubbish has been read by then.
   await fetch(`http://${server.address}/healthz`);
-  goOn();
+  resume();
   await once(socket, 'close');
   const text = Buffer.concat(chunks).toString('latin1');
   t.ok(text.indexOf('HTTP/1.1 400') > 2 * MIB.length, 'not in the middle');

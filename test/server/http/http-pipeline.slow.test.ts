@@ -64,7 +64,7 @@ t.test('a request in progress never gets "not_applied"', async (t) => {
   t.strictSame(answersIn(await garbage), ['200 2', '200 3', MALFORMED]);
 });
 
-t.test('a request with an incomplete body is not carried out, and earlier answers are sent', async (t) => {
+t.test('a request with an incomplete body is not executed, and earlier answers are sent', async (t) => {
   const { node, port } = await open(t);
   const broken =
     'POST /sPush HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\np,2\r\nzz\r\n';
@@ -170,7 +170,7 @@ t.test('errors for a missing host or an unknown expectation keep the order of re
 });
 
 t.test(
-  'the answer to an upgrade request closes the connection, and later requests are not carried out',
+  'the answer to an upgrade request closes the connection, and later requests are not executed',
   async (t) => {
     const { node, port } = await open(t);
     node.holding = false;

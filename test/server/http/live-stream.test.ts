@@ -69,7 +69,7 @@ t.test('the status is sent at once, regularly, and when the leader changes', asy
   }
 });
 
-/** A watcher that hears nothing by itself, and a way to have everything done that the stream does for it now and then. */
+/** A watcher that hears nothing on its own, and a way to have everything done that the stream does for it now and then. */
 async function watchBy(
   options: WebSocket.ClientOptions,
 ): Promise<{ socket: WebSocket; allIsDue: () => void }> {

@@ -43,7 +43,7 @@ t.test('CONNECT is refused after the pending answers', async (t) => {
   node.holding = false;
   node.work();
   t.match(await behind, /^HTTP\/1\.1 200 [^]*\r\n\r\n1\nHTTP\/1\.1 405 /);
-  t.equal((await ask(port, '/sSize', { body: 'o' })).text, '1\n', 'what is behind it is not carried out');
+  t.equal((await ask(port, '/sSize', { body: 'o' })).text, '1\n', 'what is behind it is not executed');
 });
 
 t.test('OPTIONS works for the whole server', async (t) => {

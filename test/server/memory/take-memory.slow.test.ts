@@ -22,7 +22,7 @@ const holdTaken = ({ takes }: RequestMemory, mib = 64): (() => void) =>
 const isRefusing = ({ takes }: RequestMemory): boolean => takes.refusedSince(Infinity) > 0;
 const isFree = ({ takes }: RequestMemory): boolean => takes.pools.every(({ isEmpty }) => isEmpty);
 
-t.test("a worker's takes are refused, while its deletions, moves and other calls go on", async (t) => {
+t.test("a worker's takes are refused, while its deletions, moves and other calls continue", async (t) => {
   const { node, client, memory } = await serveSmallNode(t);
   await using local = Client.local(node);
   const stack = client.stack('s');

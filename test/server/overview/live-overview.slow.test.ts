@@ -53,7 +53,7 @@ t.test('the overview does not wake an idle cluster', async (t) => {
   const leader = await cluster.settled();
   const server = await startServer({ node: leader, listen: { port: 0 } });
   t.teardown(() => server.close());
-  /** Who has woken the leader. A node does so by itself, too, when its disk or process stands still. */
+  /** Who has woken the leader. A node does so automatically, too, when its disk or process stands still. */
   const wakes: string[] = [];
   const wakeLeader = leader.core.wakeLeader.bind(leader.core);
   leader.core.wakeLeader = () => {
@@ -72,7 +72,7 @@ t.test('the overview does not wake an idle cluster', async (t) => {
   await look('/v1/members');
   t.ok(
     wakes.some((stack) => /admin/i.test(stack)),
-    'other questions do',
+    'other queries do',
   );
 });
 

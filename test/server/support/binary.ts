@@ -24,7 +24,7 @@ export interface TestFrame {
   readonly value: unknown;
 }
 
-/** A client of the binary protocol that does nothing by itself. */
+/** A client of the binary protocol that does nothing automatically. */
 export class BinaryClient {
   readonly socket: Socket;
   readonly frames: TestFrame[] = [];

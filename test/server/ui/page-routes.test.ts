@@ -35,7 +35,7 @@ t.test('other programs still get text', async (t) => {
     {},
     { accept: '*/*', 'user-agent': 'curl/8.5.0' },
     { accept: 'application/json', 'user-agent': 'Mozilla/5.0 (like a browser)' },
-    // What Java sends by itself, and a text browser.
+    // What Java sends automatically, and a text browser.
     { accept: 'text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2', 'user-agent': 'Java/1.8.0_402' },
     { accept: 'text/html, text/plain, text/css, text/sgml, */*;q=0.01', 'user-agent': 'Lynx/2.9.0' },
   ];

@@ -15,7 +15,7 @@ for (const hours of [-25, -2, 2, 25]) {
 
     leader.jumpWallClock(hours * HOUR_MS);
     await simulation.run(1000);
-    t.equal(await simulation.settle(client.stack('other').push(1)), 1, 'time goes on');
+    t.equal(await simulation.settle(client.stack('other').push(1)), 1, 'time advances');
     t.equal(
       await simulation.settle(client.stack('once').push(1, { idempotencyKey: 'k' })),
       1,

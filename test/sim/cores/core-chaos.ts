@@ -28,7 +28,7 @@ export interface CoreChaosResult {
   readonly damages: number;
   /** How often a lease was held. */
   readonly leasesHeld: number;
-  /** Number of acks that logs sent by themselves. */
+  /** Number of acks that logs sent automatically. */
   readonly logAcks: number;
   /** How often a leader announced to a follower that it was going to quiesce. */
   readonly rests: number;

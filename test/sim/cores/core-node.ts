@@ -331,7 +331,7 @@ export class CoreNode {
 
   #deliver(from: NodeId, packet: Packet): void {
     const { core } = this;
-    if (packet.kind === 'endQuestion') {
+    if (packet.kind === 'endQuery') {
       this.recovery.answer(from, packet.life);
       return;
     }

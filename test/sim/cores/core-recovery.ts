@@ -85,7 +85,7 @@ export class CoreRecovery {
     if (this.#hasAsked) return;
     this.#hasAsked = true;
     for (const id of this.#members)
-      this.#cluster.send(node, id, { kind: 'endQuestion', life: node.incarnation });
+      this.#cluster.send(node, id, { kind: 'endQuery', life: node.incarnation });
     node.after(ASK_INTERVAL_MS, () => node.act(() => (this.#hasAsked = false)));
   }
 

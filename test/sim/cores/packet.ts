@@ -7,7 +7,7 @@ import { formatMessage } from '../../../lib/testing/format-message.ts';
 export type Packet =
   | { readonly kind: 'message'; readonly message: Message; readonly entries: readonly ModelEntry[] }
   /** `life`: the incarnation that asks. */
-  | { readonly kind: 'endQuestion'; readonly life: number }
+  | { readonly kind: 'endQuery'; readonly life: number }
   | { readonly kind: 'endAnswer'; readonly life: number; readonly report: EndReport }
   | { readonly kind: 'chunk'; readonly term: Term }
   | { readonly kind: 'snapshot'; readonly term: Term; readonly snapshot: SnapshotMeta };
@@ -16,7 +16,7 @@ const dataKinds = new Set(['append', 'appendAck', 'lostLog']);
 
 /** Returns which connection to the other node the packet uses. */
 export function laneOf(packet: Packet): string {
-  if (packet.kind === 'endQuestion' || packet.kind === 'endAnswer') return 'data';
+  if (packet.kind === 'endQuery' || packet.kind === 'endAnswer') return 'data';
   if (packet.kind !== 'message') return 'bulk';
   return dataKinds.has(packet.message.kind) ? 'data' : 'control';
 }
@@ -38,7 +38,7 @@ export function metasOf(entries: readonly ModelEntry[]): EntryMeta[] {
 
 export function describePacket(packet: Packet): string {
   if (packet.kind === 'chunk') return `snapshot chunk term ${packet.term}`;
-  if (packet.kind === 'endQuestion') return 'end?';
+  if (packet.kind === 'endQuery') return 'end?';
   if (packet.kind === 'endAnswer') {
     const { end, isExact, term } = packet.report;
     return `end ${end === null ? 'unknown' : `${isExact ? '' : 'at least '}${end.index}/${end.term}`} term ${term}`;

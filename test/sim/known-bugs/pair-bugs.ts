@@ -18,7 +18,7 @@ export interface PairBug {
 
 export const pairBugs: readonly PairBug[] = [
   {
-    name: 'idempotency keys are kept as objects, and fill the memory by themselves',
+    name: 'idempotency keys are kept as objects, and alone fill the memory',
     seenIn: 'here',
     change: [
       [

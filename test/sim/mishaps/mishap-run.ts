@@ -58,7 +58,7 @@ const REFUSALS = /^(LOG_DAMAGED|LOG_FAILED|SNAPSHOT_DAMAGED|WRONG_NODE|EACCES)$/
 export class ShopCluster {
   readonly simulation: Simulation;
   readonly shop: Shop = new Shop();
-  /** These may refuse to start, or stop by themselves. */
+  /** These may refuse to start, or stop on their own. */
   victims: readonly SimNode[] = [];
 
   constructor(seed: number, nodes: number, trace: ScenarioOptions['trace']) {
@@ -182,7 +182,7 @@ export async function runMishap(what: Case, seed: number, trace?: ScenarioOption
     simulation.trace(`${nameOf(what)}: node ${id}, ${done.paths.join(' ')}`);
     return done;
   });
-  const goneOn = new Set(isRunning ? nodes : []);
+  const continued = new Set(isRunning ? nodes : []);
   const serve = async (): Promise<boolean> => {
     const isServed = (await cluster.check(isAlone)) && (await cluster.work(3));
     const complaints = cluster.complaints();
@@ -203,13 +203,13 @@ export async function runMishap(what: Case, seed: number, trace?: ScenarioOption
   const mustServe =
     victims === 'one of three' || (isRunning && mishap === 'deleted' && !file.startsWith('page'));
   assert.ok(isServed || !mustServe, `the cluster does not serve: ${cluster.complaints().join('; ')}`);
-  for (const node of nodes) if (node.raft?.status().quarantine === null) goneOn.add(node);
+  for (const node of nodes) if (node.raft?.status().quarantine === null) continued.add(node);
   // Its new page files may have the names of those that it lacked, so copying them in would be a second mishap.
   const needsNothing = mishap === 'newer' && isServed && cluster.complaints().length === 0;
   await cluster.stop(random.next() < 0.5);
 
   simulation.trace('the files are back');
-  for (const [i, each] of mishaps.entries()) if (!needsNothing) each.undo(goneOn.has(cluster.victims[i]!));
+  for (const [i, each] of mishaps.entries()) if (!needsNothing) each.undo(continued.has(cluster.victims[i]!));
   await cluster.start();
   // The nodes exchange the changes of CRDTs that one of them has missed.
   await simulation.run(3000);

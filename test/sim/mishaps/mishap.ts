@@ -75,14 +75,14 @@ export class Mishap {
     else failFiles(disk, this.#unreadable, 'read', 'EIO');
   }
 
-  /** Puts the files back. If the node `hasGoneOn` without them, it keeps those that it has written since. */
-  undo(hasGoneOn: boolean): void {
+  /** Puts the files back. If the node `hasContinued` without them, it keeps those that it has written since. */
+  undo(hasContinued: boolean): void {
     this.#unreadable.clear();
     const now = copyOf(this.#disk);
     for (const path of this.paths) {
       const [before, after, present] = [this.#before.get(path), this.#after.get(path), now.get(path)];
       if (isSame(before, after)) continue;
-      if (!hasGoneOn || present === undefined || isSame(present, after)) this.#put(path, before, false);
+      if (!hasContinued || present === undefined || isSame(present, after)) this.#put(path, before, false);
       // A page file is only appended to.
       else if (path.endsWith('.pages') && before !== undefined && after !== undefined)
         this.#put(path, Buffer.concat([before, present.subarray(before.length)]), false);

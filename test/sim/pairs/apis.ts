@@ -65,8 +65,8 @@ export async function sendWithKey<T>(
   request: Request<T>,
 ): Promise<T | undefined> {
   const key = program.unique();
-  const first = await program.insist(() => api.send(request, key));
-  const again = await program.insist(() => api.send(request, key));
+  const first = await program.retry(() => api.send(request, key));
+  const again = await program.retry(() => api.send(request, key));
   assert.deepEqual(again, first, `the repeat of ${key} has another answer`);
   return first;
 }

@@ -24,7 +24,7 @@ await loadRest();
 export const MIN_FREE_BYTES: number = 256 << 10;
 /** So little that 16 MiB fill a node, unless it can move them to disk. */
 const MEMORY_BYTES = 128 << 20;
-/** How long the supervisor waits before it restarts a node that has ended by itself. */
+/** How long the supervisor waits before it restarts a node that has ended on its own. */
 const RESTART_MS = 1000;
 const FIRST_PROGRAM_PLACE = 2000;
 
@@ -129,7 +129,7 @@ export class Deployment {
     const emitWarning = (warning: unknown, options?: { code?: string }): void => {
       // A local rate limiter reports that it continues without the cluster.
       if (options?.code === 'CORDWOOD_RATE_LIMIT_SYNC') return;
-      // A program in the process of a node that is stopped goes on making calls until the end.
+      // A program in the process of a node that is stopped continues making calls until the end.
       if (options?.code === 'CORDWOOD_CALLS_DROPPED' && this.#stopped.size > 0) return;
       // A stack's worker reports a full cluster or a lost lease. Its workload checks what follows from them.
       if (options?.code?.startsWith('CORDWOOD_WORKER_') === true) return;

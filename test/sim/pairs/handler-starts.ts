@@ -28,7 +28,7 @@ function boundsOf({ errors = [], endsLeases = false }: Costs, lastedMs: number):
   };
 }
 
-/** For how long the event has been going on, or went on, since `fromMs`. */
+/** For how long the event has been active since `fromMs`. */
 export function disturbedMs({ eventBeganMs, eventEndedMs, nowMs }: Program, fromMs = 0): number {
   return Math.max(0, Math.min(nowMs, eventEndedMs) - Math.max(fromMs, eventBeganMs));
 }

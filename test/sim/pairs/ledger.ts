@@ -18,7 +18,7 @@ export class Ledger {
     return result;
   }
 
-  /** Makes a call that removes an item for good, if there is one. */
+  /** Makes a call that removes an item permanently, if there is one. */
   async take(program: Program, call: () => Promise<string | undefined>): Promise<string | undefined> {
     this.#takesInDoubt++;
     const result = await program.attempt(call);

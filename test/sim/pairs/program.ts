@@ -165,7 +165,7 @@ export class Program {
     const login = { token: this.#deps.deployment.auth?.token, ...options };
     const client =
       this.#host === undefined
-        ? await this.insist(() => Client.connect({ addresses: this.addresses, ...login }))
+        ? await this.retry(() => Client.connect({ addresses: this.addresses, ...login }))
         : Client.local(this.#host.raft!, options);
     this.#clients.push(client);
     this.atExit(() => client.close());
@@ -189,7 +189,7 @@ export class Program {
   }
 
   /** Repeats a read, or a call with an idempotency key, until it is answered. */
-  async insist<T>(call: () => Promise<T>): Promise<T> {
+  async retry<T>(call: () => Promise<T>): Promise<T> {
     for (; ; await this.pause()) {
       const result = await this.attempt(call);
       if (result.outcome === 'applied') return result.value;

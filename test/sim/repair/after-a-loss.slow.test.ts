@@ -1,5 +1,5 @@
 // @shares-process
-// What users and operators are told about lost data, and what goes on beside it.
+// What users and operators are told about lost data, and what continues beside it.
 import t from '../../support/tap.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import { all, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
@@ -32,7 +32,7 @@ t.test('a worker warns of a blocked queue, and a discard names the page and ends
   t.strictSame(await cluster.one(discarding), [['the order in which job groups take turns'], []]);
 });
 
-t.test('timers go on as soon as their data is back', async (t) => {
+t.test('timers continue as soon as their data is back', async (t) => {
   const cluster = new DamagedCluster(3);
   const queue = cluster.client.queue('q');
   await cluster.one(queue.push(valueOf(1), { delayMs: 6000 }));
@@ -42,10 +42,10 @@ t.test('timers go on as soon as their data is back', async (t) => {
   cluster.nodes.forEach(forgetReadAhead);
   await cluster.simulation.run(9000);
   t.match(lossesIn(cluster).join(), 'timers');
-  const mended = cluster.nodes[0]!;
-  mended.crash(false);
-  for (const [path, offset] of records[0]!) mended.storage.disk.corrupt(path, offset + 20, 3);
-  mended.start();
+  const repaired = cluster.nodes[0]!;
+  repaired.crash(false);
+  for (const [path, offset] of records[0]!) repaired.storage.disk.corrupt(path, offset + 20, 3);
+  repaired.start();
   await cluster.simulation.run(8000);
   t.strictSame(lossesIn(cluster), []);
   t.ok(await cluster.one(queue.take()));

@@ -3,8 +3,8 @@
 import t, { type Test } from '../../support/tap.ts';
 import { Holds } from '../../../lib/node/holds/holds.ts';
 import type { RepairConstraints } from '../../../lib/node/holds/repair-constraints.ts';
-import { PageFetch } from '../../../lib/node/repair/heal/page-fetch.ts';
-import { UnchangedSlabs } from '../../../lib/node/repair/heal/unchanged-slabs.ts';
+import { PageFetch } from '../../../lib/node/repair/pages/page-fetch.ts';
+import { UnchangedSlabs } from '../../../lib/node/repair/pages/unchanged-slabs.ts';
 import { codeOf, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { rotValue } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';

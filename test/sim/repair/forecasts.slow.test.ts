@@ -12,7 +12,7 @@ import type { Lock } from '../../../lib/data/locks/client/lock.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import type { JobTables } from '../../../lib/data/queues/state/job-tables.ts';
-import { workOf } from '../../../lib/machine/questions.ts';
+import { workOf } from '../../../lib/machine/lookups.ts';
 import { beforeFinalizing, DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
 
@@ -157,7 +157,7 @@ for (const [what, isHit] of [
   ['a page of schedules', leaf(ownerOf('schedules'), 'first')],
   ['the page for the jobs of a schedule', leaf(ownerOf('waiting'), 'first')],
 ] as const)
-  t.test(`other schedules and reports go on without ${what}`, async (t) => {
+  t.test(`other schedules and reports continue without ${what}`, async (t) => {
     const cluster = new DamagedCluster(1);
     const [a, b, c] = [cluster.client.queue('a'), cluster.client.queue('b'), cluster.client.queue('c')];
     await cluster.one(a.schedule('s', { everyMs: HOUR_MS }, 'x'.repeat(3000)));

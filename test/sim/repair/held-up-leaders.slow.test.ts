@@ -94,7 +94,7 @@ t.test('a refusal is saved although a damaged log asks for a later snapshot', as
     .finally(() => (Snapshots.prototype.maybeTake = maybeTake));
 });
 
-t.test('nodes find more damage before they have saved a refusal, and a peer has gone on', async () => {
+t.test('nodes find more damage before they have saved a refusal, and a peer has continued', async () => {
   const cluster = await (await withJobs(['a'])).withValues(30);
   const { client, nodes, simulation } = cluster;
   await cluster.one(client.queue('a').take());
@@ -108,7 +108,7 @@ t.test('nodes find more damage before they have saved a refusal, and a peer has 
   };
   restartWithout(cluster, ['a']);
   await simulation.until(
-    'one to go on',
+    'one to continue',
     () => nodes.some(({ raft }) => (raft?.state.appliedIndex ?? 0) >= lastIndex),
     10_000,
   );

@@ -53,7 +53,7 @@ for (const [widens, allCrash] of [
       await cluster.simulation.until('a leader', () => cluster.simulation.leader !== undefined, 5000);
       await caughtUp(cluster, behind);
 
-      // The old copy would bring the deleted keys back.
+      // The old copy would restore the deleted keys.
       if (widens) await t.rejects(cluster.one(map.get(keyOf(0))), { code: 'DATA_LOST' });
       else {
         t.equal(await cluster.one(map.get(keyOf(0))), 'x'.repeat(300));

@@ -13,14 +13,18 @@ const valueOf = (group: number, n: number): string => `${n} ${markOf(group)}`.pa
 const storedBy = ({ raft }: SimNode): number => raft!.status().snapshotIndex;
 
 /** No page has values of two groups. Resolves to what it has found, and what it has expected. */
-async function work({ client }: DamagedCluster, group: number, goesOn: () => boolean): Promise<unknown[][]> {
+async function work(
+  { client }: DamagedCluster,
+  group: number,
+  continues: () => boolean,
+): Promise<unknown[][]> {
   const name = `${group}`;
   const [map, queue] = [client.map(name), client.queue(name)];
   const found: unknown[] = [];
   const expected: unknown[] = [];
   const stack: string[] = [];
   const entries: string[] = [];
-  for (let n = 0; goesOn(); n++) {
+  for (let n = 0; continues(); n++) {
     stack.push(valueOf(group, n));
     entries[n % KEYS] = valueOf(0, n);
     await Promise.all([
@@ -66,8 +70,8 @@ for (const seed of SEEDS)
         options: { snapshotLogBytes: seed % 2 === 0 ? 40_000 : 1 << 30 },
       });
       const { nodes, simulation } = cluster;
-      let goesOn = true;
-      const working = GROUPS.map((group) => work(cluster, group, () => goesOn));
+      let continues = true;
+      const working = GROUPS.map((group) => work(cluster, group, () => continues));
       await simulation.run(600);
       nodes[0]!.run(() => nodes[0]!.raft!.snapshot());
       await simulation.run((seed * 37 + 100) % 300);
@@ -76,7 +80,7 @@ for (const seed of SEEDS)
         GROUPS.map((n) => nodes[(n + seed) % 3]!),
       );
       for (const group of GROUPS) crashAndRot(nodes[group]!, Buffer.from(markOf(group)));
-      goesOn = false;
+      continues = false;
       for (const node of way.endsWith('one by one') ? nodes : []) {
         node.start();
         await simulation.run(3000);

@@ -19,7 +19,7 @@ t.test('those in the log are refused together, and no others', async (t) => {
   t.ok(cluster.count('rewinds') <= 9, `${cluster.count('rewinds')} rewinds`);
 });
 
-t.test('without a forecast, their operation is suspended, and others go on', async (t) => {
+t.test('without a forecast, their operation is suspended, and others continue', async (t) => {
   const machine = () =>
     defineMachine({
       name: 'shop',

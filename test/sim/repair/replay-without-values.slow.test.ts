@@ -100,7 +100,7 @@ async function replayingFailure(size: number, maxTries: number): Promise<Damaged
   return cluster;
 }
 
-t.test('a node that saves the decision after the others have gone on catches up', async () => {
+t.test('a node that saves the decision after the others have continued catches up', async () => {
   const { nodes, simulation } = await replayingFailure(3, 2);
   const [first, , late] = nodes as [SimNode, SimNode, SimNode];
   await simulation.until('the decision', () => Boolean(first.raft?.state.refusals.agreed.length), 10_000);

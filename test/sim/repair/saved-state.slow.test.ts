@@ -5,7 +5,7 @@ import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
 import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import { LastCopy } from '../../../lib/node/repair/loss/last-copy.ts';
-import { PageFetch } from '../../../lib/node/repair/heal/page-fetch.ts';
+import { PageFetch } from '../../../lib/node/repair/pages/page-fetch.ts';
 import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, holdUp, VALUE } from '../support/left-behind.ts';
 import { isValueOf, rot } from '../support/rot.ts';
@@ -49,7 +49,7 @@ t.test('it saves again for new losses, but not for each new snapshot', async (t)
   t.ok(saved().some((path) => Buffer.from(disk.content(path)).includes(later)));
 });
 
-t.test('the empty file lets it go on although the cluster has moved on, and only once', async (t) => {
+t.test('the empty file lets it continue although the cluster has moved on, and only once', async (t) => {
   t.capture(SavedStates.prototype, 'checkRoom', () => {
     throw new Error('no room');
   });
@@ -70,7 +70,7 @@ t.test('the empty file lets it go on although the cluster has moved on, and only
   t.notOk(behind.storage.disk.exists(`data/${name!}`));
 });
 
-t.test('one that goes on applying saves its state once', async (t) => {
+t.test('one that continues applying saves its state once', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(20);
   const { leader, nodes, simulation } = cluster;
   const keeper = nodes[leader.id % 3]!;
@@ -78,7 +78,7 @@ t.test('one that goes on applying saves its state once', async (t) => {
     rot(node, (place) => (node === keeper ? isValueOf(place, keyOf(7)) : place.span === null));
   await cluster.unread(20);
   await simulation.run(20_000);
-  // As for a page that stands for too much to be fetched by itself.
+  // As for a page that stands for too much to be fetched alone.
   const turn = Reflect.get(PageFetch.prototype, 'turn');
   t.capture(PageFetch.prototype, 'turn', function (this: PageFetch, ...given: Parameters<typeof turn>) {
     turn.apply(this, given);

@@ -6,7 +6,7 @@ import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cl
 // Node 1 refused node 4 forever, being itself of entry 13, which was void: node 4 was not in it, and came with entry 10.
 t.test('a cut-off leader follows the next one, which its own last configuration does not have', async (t) => {
   const simulation = new SimulatedCluster({ seed: 7, machine: stacksOnly, callLimitMs: 5000 });
-  // Asked again: a leader that is no member any more gives leadership away by itself, and to whom it likes.
+  // Asked again: a leader that is no member any more gives leadership away automatically, and to whom it likes.
   const leadBy = (id: number): Promise<void> =>
     simulation.until(
       `node ${id} to lead`,

@@ -10,10 +10,10 @@ import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cl
 const [first = 1, last = first] = (process.env['AUTOPILOT_SEEDS'] ?? '1-5').split('-').map(Number);
 
 t.test(
-  'identical replicas never become two clusters, and never lose their majority by themselves',
+  'identical replicas never become two clusters, and never lose their majority on their own',
   async (t) => {
     const seen = new Set<string>();
-    const wanted = ['closed', 'gone for good', 'back empty', 'voters changed', 'begun anew'];
+    const wanted = ['closed', 'gone permanently', 'back empty', 'voters changed', 'new cluster'];
     const isEnough = (): boolean =>
       !('AUTOPILOT_SEEDS' in process.env) && wanted.every((what) => seen.has(what));
     for (const seed of sampledSeeds(first, last - first + 1, isEnough)) {
@@ -73,7 +73,7 @@ async function replicas(voters: number, learners: number) {
 }
 
 t.test(
-  'replicas outside the list cannot go on without it, because it may begin a second cluster',
+  'replicas outside the list cannot continue without it, because it may begin a second cluster',
   async (t) => {
     const { leading, crash, works } = await replicas(3, 2);
     await crash(3);

@@ -6,7 +6,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
-import { BulkRepair } from '../../../lib/node/repair/heal/bulk-repair.ts';
+import { BulkRepair } from '../../../lib/node/repair/pages/bulk-repair.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { PagedCluster, pageFilesOf, valueOf } from './paged-cluster.ts';

@@ -192,7 +192,7 @@ export async function lockChaos(seed: number, trace?: (line: string) => void): P
       try {
         for (const name of PERMITS.keys()) await (await client.lock(name).acquire({ ttlMs: 1000 })).release();
       } catch (error) {
-        // What was never used cannot be activated any more if a node is gone for good.
+        // What was never used cannot be activated any more if a node is gone permanently.
         if (!CordwoodError.is(error) || error.code !== 'UNSUPPORTED' || witness.acquired > 0) throw error;
       }
     },

@@ -13,7 +13,7 @@ import { MapOp } from '../../../lib/data/maps/operations.ts';
 
 const MAP = 'm';
 
-/** A replica that tells its changes. All must tell the same, also of entries that end by themselves. */
+/** A replica that tells its changes. All must tell the same, also of entries that end automatically. */
 class ToldMaps extends MapPart {
   readonly #changesOf: Map<number, string>;
   #last = 0;
@@ -109,7 +109,7 @@ class MapClients {
     const map = client.map<number>(MAP);
     const roll = rng.next();
     if (roll < 0.2) return this.#watch(actor);
-    // Entries that end by themselves have keys of their own: the model has no clock.
+    // Entries that end automatically have keys of their own: the model has no clock.
     if (roll < 0.35)
       return map.put(`t${Math.floor(rng.next() * 5)}`, ++this.#values, {
         ttlMs: 1 + Math.floor(rng.next() * 2000),
@@ -177,7 +177,7 @@ export async function mapChaos(
     expectedErrors: faultErrors,
     step: (actor) => clients.step(actor),
     last: async ({ client }) => {
-      // Maps that were never used cannot be activated any more if a node is gone for good.
+      // Maps that were never used cannot be activated any more if a node is gone permanently.
       await client
         .map(MAP)
         .put('last', 0)

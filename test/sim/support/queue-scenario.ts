@@ -149,7 +149,7 @@ export async function queueScenario(
       // A command of a client that died may still run. Then the answer may be older than what the rules know.
       for (let seen = -1; seen !== rules.checked;) {
         seen = rules.checked;
-        // Queues that were never used cannot be activated any more if a node is gone for good.
+        // Queues that were never used cannot be activated any more if a node is gone permanently.
         const status = await client
           .queue(RULES)
           .status()

@@ -83,10 +83,10 @@ function choose({ rng }: Actor<StackInput, StackOutput>, stacks: number, value: 
 function act(actor: Actor<StackInput, StackOutput>, input: StackInput): Promise<StackOutput | undefined> {
   const level = actor.leases && actor.rng.next() < 0.7 ? 'lease' : 'linearizable';
   const reads = input.kind === 'top' || input.kind === 'size';
-  return actor.record(input, () => carryOut(actor.client, input, level), reads);
+  return actor.record(input, () => execute(actor.client, input, level), reads);
 }
 
-async function carryOut(
+async function execute(
   client: Client,
   input: StackInput,
   level: 'lease' | 'linearizable',

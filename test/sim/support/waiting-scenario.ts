@@ -158,7 +158,7 @@ export async function waitingScenario(
   return { virtualMs, repeated: counts.repeated, taken: taken.size, held: counts.held };
 }
 
-/** Queues that were never used cannot be activated any more if a node is gone for good. A pushed value would be missed. */
+/** Queues that were never used cannot be activated any more if a node is gone permanently. A pushed value would be missed. */
 function ifNeverUsed(error: unknown): undefined {
   if (!CordwoodError.is(error) || error.code !== 'UNSUPPORTED') throw error;
 }

@@ -100,7 +100,7 @@ export class Links {
     return link;
   }
 
-  /** Breaks every link between the two groups, in both directions, or mends it. */
+  /** Breaks every link between the two groups, in both directions, or restores the links. */
   split(some: readonly Linked[], others: readonly Linked[], state: LinkState): void {
     for (const a of some) {
       for (const b of others) {
@@ -131,7 +131,7 @@ export class Links {
 }
 
 /**
- * Where peers reach one node: tells by the hello who comes, and hands each to its link. Questions who the node is have a link
+ * Where peers reach one node: tells by the hello who comes, and hands each to its link. Queries for the node's identity have a link
  * of their own.
  */
 export class PeerGate {
@@ -147,9 +147,9 @@ export class PeerGate {
       let head = Buffer.alloc(0);
       const onData = (chunk: Buffer): void => {
         head = Buffer.concat([head, chunk]);
-        const isQuestion = head.length >= PREAMBLE_BYTES + PEER_HEADER_BYTES && isIntroduce(head);
-        const from = isQuestion ? STRANGER : numberIn(head, FROM);
-        const lane = isQuestion ? STRANGER : numberIn(head, LANE);
+        const isQuery = head.length >= PREAMBLE_BYTES + PEER_HEADER_BYTES && isIntroduce(head);
+        const from = isQuery ? STRANGER : numberIn(head, FROM);
+        const lane = isQuery ? STRANGER : numberIn(head, LANE);
         if (from === undefined || lane === undefined) return;
         socket.off('data', onData);
         socket.pause();

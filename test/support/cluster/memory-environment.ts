@@ -18,7 +18,7 @@ export class DiskGate {
     this.#waiting ??= [];
   }
 
-  goOn(): void {
+  resume(): void {
     const waiting = this.#waiting ?? [];
     this.#waiting = null;
     for (const run of waiting) run();

@@ -38,7 +38,7 @@ export class Nemesis {
   readonly done: Map<Deed, number> = new Map();
   /** Processes that got a SIGKILL. */
   killed = 0;
-  /** Nodes that ended by themselves, or not as they were asked to. */
+  /** Nodes that ended on their own, or not as they were asked to. */
   readonly crashes: string[] = [];
   readonly #cluster: TestCluster;
   readonly #random: Random;
@@ -193,13 +193,13 @@ export class Nemesis {
   #checkAlive(): void {
     for (const node of this.#cluster.nodes) {
       if (!node.alive && !this.#down.has(node)) {
-        this.#report(node, 'ended by itself');
+        this.#report(node, 'ended on its own');
         node.start();
       }
     }
   }
 
-  /** False once the node has been removed, which ends it for good. */
+  /** False once the node has been removed, which ends it permanently. */
   #belongs(node: TestNode): boolean {
     return this.#cluster.nodes.includes(node);
   }

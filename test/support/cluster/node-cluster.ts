@@ -242,7 +242,7 @@ export class NodeCluster {
   }
 
   async close(): Promise<void> {
-    for (const gate of this.#gates.values()) gate.goOn();
+    for (const gate of this.#gates.values()) gate.resume();
     if (this.#servers.size > 0) await Promise.all([...this.#servers.values()].map((one) => one.close()));
     await Promise.all(this.nodes.map((node) => node.close({ transfer: false })));
     this.#servers.clear();

@@ -109,7 +109,7 @@ export class TestCluster extends Links {
     return node;
   }
 
-  /** Kills a node that is no member any more, for good. */
+  /** Permanently kills a node that is no longer a member. */
   async remove(node: TestNode): Promise<void> {
     this.#nodes = this.#nodes.filter((other) => other !== node);
     await node.kill();
@@ -210,7 +210,7 @@ export class TestCluster extends Links {
     rmSync(this.dir, { recursive: true, force: true });
   }
 
-  /** Waits a little if a node is still starting: each question to the others would take the processor from it. */
+  /** Waits a little if a node is still starting: each query to the others would take the processor from it. */
   async #letStart(): Promise<void> {
     for (let i = 0; i < 20 && this.live.some(({ ready }) => !ready); i++) await pause(25);
   }

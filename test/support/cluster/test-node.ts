@@ -30,7 +30,7 @@ export class TestNode extends NodeProcess {
   /** It serves, and takes signals in an orderly way. */
   ready = false;
   #spec: NodeSpec;
-  readonly #questions = new Set<ClientRequest>();
+  readonly #queries = new Set<ClientRequest>();
 
   constructor(spec: NodeSpec) {
     super(spec.id, path.join(spec.dir, String(spec.id)), path.join(spec.dir, `${spec.id}.log`));
@@ -76,7 +76,7 @@ export class TestNode extends NodeProcess {
   freeze(): void {
     this.frozen = true;
     void this.signal('SIGSTOP');
-    for (const request of this.#questions) request.destroy();
+    for (const request of this.#queries) request.destroy();
   }
 
   thaw(): void {
@@ -103,8 +103,8 @@ export class TestNode extends NodeProcess {
           });
         },
       );
-      this.#questions.add(request);
-      request.on('close', () => this.#questions.delete(request));
+      this.#queries.add(request);
+      request.on('close', () => this.#queries.delete(request));
       request.on('timeout', () => request.destroy());
       request.on('error', () => {
         resolve(null);

@@ -104,8 +104,8 @@ export async function recoverCrdts(
       'the CRDT data is damaged and no other node has a copy: run cordwood recover to salvage the readable part';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${describeDamage(damage)}`);
   }
-  for (const mended of store.recovery.mended ?? [])
-    logger.error({ ...mended }, 'damage at rest: the CRDT data has been repaired');
+  for (const correction of store.recovery.corrections ?? [])
+    logger.error({ ...correction }, 'damage at rest: the CRDT data has been repaired');
   const loaded = await readNewest(store.snapshots, runtime, (pieces) => loadCrdts(state, pieces));
   for await (const { changes, notes } of readJournal(store, Math.max(loaded, prevIndex) + 1, lastIndex)) {
     state.data.receive(changes, 0, changes.length);

@@ -85,11 +85,11 @@ export function absorb(to: CrdtData, from: CrdtData, onRecords?: OnRecords): voi
 }
 
 function fetchMissing(to: CrdtData, from: CrdtData, onRecords?: OnRecords): void {
-  for (let question: Uint8Array | null = to.question(); question !== null;) {
-    const missing = from.answer(question, PIECE_BYTES);
+  for (let request: Uint8Array | null = to.syncRequest(); request !== null;) {
+    const missing = from.answer(request, PIECE_BYTES);
     if (missing === null) return;
     onRecords?.(missing);
-    question = to.receive(missing, 0, missing.length).next;
+    request = to.receive(missing, 0, missing.length).next;
   }
 }
 

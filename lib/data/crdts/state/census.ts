@@ -1,17 +1,17 @@
 import { encodeRetire, encodeSettle } from './decisions.ts';
 import type { MergeState } from './merge-state.ts';
 import type { CrdtData } from './crdt-data.ts';
-import { Question } from './question.ts';
+import { SyncRequest } from './sync-request.ts';
 import type { KnownReplica } from './replicas.ts';
 
 /**
  * Determines on the leader which decisions are due: which replicas have ended, and which dropped names can be
- * forgotten because no missing change could recreate them. This requires a sync request (`Question`) from
+ * forgotten because no missing change could recreate them. This requires a `SyncRequest` from
  * every member.
  */
 export class Census {
   readonly #state: MergeState;
-  readonly #questions = new Map<number, Question>();
+  readonly #requests = new Map<number, SyncRequest>();
   /**
    * The highest change numbers seen on any member at the moment when all members knew the decisions up to `decision`.
    */
@@ -23,31 +23,31 @@ export class Census {
   }
 
   /** Stores the latest sync request of a member or of this node itself. */
-  heard(member: number, question: Uint8Array): void {
-    this.#questions.set(member, new Question(question, this.#state.replicas));
+  heard(member: number, request: Uint8Array): void {
+    this.#requests.set(member, new SyncRequest(request, this.#state.replicas));
   }
 
   /** Forgets a member's sync request, for example because its connection ended. */
   forget(member: number): void {
-    this.#questions.delete(member);
+    this.#requests.delete(member);
   }
 
   /** Returns the last decision that all members have applied; 0 if a member's sync request is missing. */
   known(members: readonly number[]): number {
-    const decisions = members.map((member) => this.#questions.get(member)?.vector.decision ?? 0);
+    const decisions = members.map((member) => this.#requests.get(member)?.vector.decision ?? 0);
     return decisions.length === 0 ? 0 : Math.min(...decisions);
   }
 
   /** Returns the decisions that can be proposed now. Empty if a member's sync request is missing. */
   due(members: readonly number[]): Uint8Array[] {
-    const questions = members.map((member) => this.#questions.get(member));
-    const heard = questions.filter((question) => question !== undefined);
-    if (heard.length < questions.length || heard.length === 0) return [];
+    const requests = members.map((member) => this.#requests.get(member));
+    const heard = requests.filter((request) => request !== undefined);
+    if (heard.length < requests.length || heard.length === 0) return [];
     const settled = this.#settled(heard);
     // A replica whose journal may be put back is not retired, unless a drop is being forgotten: its late sum
     // would then revive the dropped counter.
     const staysOpen = ({ id }: KnownReplica): boolean =>
-      settled === 0 && heard.some((question) => question.mayRegain(id));
+      settled === 0 && heard.some((request) => request.mayRegain(id));
     const due = this.#state.replicas.list
       .filter((replica) => hasEnded(replica, heard) && !staysOpen(replica))
       .map((replica) => encodeRetire(replica.id, replica.seen));
@@ -55,7 +55,7 @@ export class Census {
   }
 
   /** Returns the decision up to which dropped names can be forgotten; 0: nothing has changed. */
-  #settled(heard: readonly Question[]): number {
+  #settled(heard: readonly SyncRequest[]): number {
     const { replicas, decisions } = this.#state;
     const { latestDrop: lastDrop, settled } = decisions;
     const known = Math.min(...heard.map(({ vector }) => vector.decision));
@@ -76,17 +76,17 @@ export class Census {
 }
 
 /** Whether no member uses this replica any more, and all members have all of its changes. */
-function hasEnded(replica: KnownReplica, heard: readonly Question[]): boolean {
+function hasEnded(replica: KnownReplica, heard: readonly SyncRequest[]): boolean {
   const { retiredBy, seen, id } = replica;
   return (
     retiredBy === 0 &&
     seen > 0 &&
     heard.every(
-      (question) => question.vector.seenOf(replica) === seen && Buffer.compare(question.replica, id) !== 0,
+      (request) => request.vector.seenOf(replica) === seen && Buffer.compare(request.replica, id) !== 0,
     )
   );
 }
 
-function seenAnywhere(replica: KnownReplica, heard: readonly Question[]): number {
+function seenAnywhere(replica: KnownReplica, heard: readonly SyncRequest[]): number {
   return Math.max(...heard.map(({ vector }) => vector.seenOf(replica)));
 }

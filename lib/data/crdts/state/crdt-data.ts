@@ -5,7 +5,7 @@ import { writeDecisions } from './decisions.ts';
 import { type Applied, LocalChanges } from './local-changes.ts';
 import { type CrdtView, MergeState } from './merge-state.ts';
 import { CrdtQueries } from './crdt-queries.ts';
-import { Question, writeQuestion } from './question.ts';
+import { SyncRequest, writeSyncRequest } from './sync-request.ts';
 import { isSeen, Repeats, type Run, type Runs } from './repeats.ts';
 import { type KnownReplica, nodeOfReplica } from './replicas.ts';
 import { writeSlice } from './slice.ts';
@@ -18,12 +18,12 @@ const CHANGE_BYTES = 64;
 /** How many items one call of `step` processes. */
 const STEP = 1000;
 /** A comparison is abandoned after this many sync requests without another slice. */
-const MAX_IDLE_QUESTIONS = 16;
+const MAX_IDLE_REQUESTS = 16;
 
 export interface CrdtOptions {
   /** The replica that this process writes as: `replicaId`, generated again at every start. */
   readonly replica: Uint8Array;
-  /** Whether this node has ever continued without a part of its journal. See `Question.mayRegain`. */
+  /** Whether this node has ever continued without a part of its journal. See `SyncRequest.mayRegain`. */
   readonly hasGap?: boolean | undefined;
   /** From this size on, clients can only remove. Default: 256 MiB. */
   readonly maxBytes?: number | undefined;
@@ -66,7 +66,7 @@ export class CrdtData {
   readonly #queries: CrdtQueries;
   readonly #reader = new ChangeReader();
   readonly #hasGap: boolean;
-  #idleQuestions = 0;
+  #idleRequests = 0;
 
   constructor({
     replica,
@@ -130,9 +130,9 @@ export class CrdtData {
   }
 
   /** Returns a function that tells whether the asking node lacks the change of a run. */
-  lackedBy(question: Uint8Array): (run: Run) => boolean {
+  lackedBy(request: Uint8Array): (run: Run) => boolean {
     const { replicas } = this.state;
-    const { vector } = new Question(question, replicas);
+    const { vector } = new SyncRequest(request, replicas);
     const seenOf = (replica: KnownReplica): number => vector.seenOf(replica);
     return (run) => !isSeen(run, replicas, seenOf);
   }
@@ -173,7 +173,7 @@ export class CrdtData {
         changed ||= decisions.latest > latest;
       } else if (type === RecordType.slice) {
         const isMerged = comparison.merge(bytes, at, next);
-        if (isMerged) this.#idleQuestions = 0;
+        if (isMerged) this.#idleRequests = 0;
         changed ||= isMerged;
         asks ||= isMerged;
       } else if (type === RecordType.more) asks = true;
@@ -184,16 +184,16 @@ export class CrdtData {
   }
 
   /** Returns a sync request: a description of what this node has. Other nodes answer it with what is missing. */
-  question(): Uint8Array {
-    if (++this.#idleQuestions > MAX_IDLE_QUESTIONS) this.#comparison.stop();
+  syncRequest(): Uint8Array {
+    if (++this.#idleRequests > MAX_IDLE_REQUESTS) this.#comparison.stop();
     return this.#ask(false);
   }
 
   /** Returns the records that the asking node lacks, at most about `maxBytes`; null if it lacks nothing. */
-  answer(question: Uint8Array, maxBytes: number): Uint8Array | null {
+  answer(request: Uint8Array, maxBytes: number): Uint8Array | null {
     this.#local.seal();
     const { decisions, recent, replica, replicas, store } = this.state;
-    const { vector, settled, progress, isComparing } = new Question(question, replicas, replica);
+    const { vector, settled, progress, isComparing } = new SyncRequest(request, replicas, replica);
     if (vector.decision > decisions.latest) return null;
     const out = new ByteWriter(1024);
     if (vector.decision < decisions.latest) decisions.writeAfter(out, vector.decision);
@@ -210,15 +210,15 @@ export class CrdtData {
   }
 
   /** Compares the asking node's data with this node's. */
-  compare(question: Uint8Array): Relation {
+  compare(request: Uint8Array): Relation {
     const { decisions, replicas } = this.state;
-    const { vector, settled, hash } = new Question(question, replicas);
+    const { vector, settled, hash } = new SyncRequest(request, replicas);
     const lacks =
       vector.decision < decisions.latest || settled < decisions.settled || this.#lacking(vector).count > 0;
     const leads =
       vector.decision > decisions.latest ||
       replicas.list.some((replica) => vector.seenOf(replica) > replica.seen);
-    const own = lacks || leads ? null : new Question(this.#ask(false), replicas).hash;
+    const own = lacks || leads ? null : new SyncRequest(this.#ask(false), replicas).hash;
     return { lacks, leads, differs: hash !== null && own !== null && hash !== own };
   }
 
@@ -226,8 +226,8 @@ export class CrdtData {
    * Whether the asking node has changes that an earlier run of this node made and that are missing here. If so, this
    * node was started with older files.
    */
-  hasForgotten(question: Uint8Array): boolean {
-    const { vector } = new Question(question, this.state.replicas);
+  hasForgotten(request: Uint8Array): boolean {
+    const { vector } = new SyncRequest(request, this.state.replicas);
     const node = nodeOfReplica(this.state.replica);
     return this.state.replicas.list.some(
       (replica) => nodeOfReplica(replica.id) === node && vector.seenOf(replica) > replica.seen,
@@ -239,11 +239,11 @@ export class CrdtData {
    * without them. That happens if a journal is put back after an operator gave it up, or if its node never
    * noticed the loss.
    */
-  isIgnoredBy(question: Uint8Array): boolean {
+  isIgnoredBy(request: Uint8Array): boolean {
     const { replicas } = this.state;
     const late = replicas.list.filter(({ last, retiredBy, seen }) => retiredBy > 0 && seen > last);
     if (late.length === 0) return false;
-    const { vector } = new Question(question, replicas);
+    const { vector } = new SyncRequest(request, replicas);
     return late.some((replica) => vector.seenOf(replica) === replica.last);
   }
 
@@ -289,14 +289,14 @@ export class CrdtData {
 
   #ask(continues: boolean): Uint8Array {
     this.#local.seal();
-    return writeQuestion(this.state, this.#comparison.progress, continues, this.#hasGap);
+    return writeSyncRequest(this.state, this.#comparison.progress, continues, this.#hasGap);
   }
 
   /**
    * Returns how many changes a node lacks, how many of them it would accept, and whether those are still kept as recent changes.
    * The others (see `isIgnoredBy`) must not cause a comparison, in which their whole sum would revive a dropped counter.
    */
-  #lacking(vector: Question['vector']): { count: number; wanted: number; isRecent: boolean } {
+  #lacking(vector: SyncRequest['vector']): { count: number; wanted: number; isRecent: boolean } {
     let [count, wanted] = [0, 0];
     let isRecent = true;
     for (const replica of this.state.replicas.list) {

@@ -7,5 +7,5 @@ export { Census } from './census.ts';
 export { droppedBy, encodeDrop } from './decisions.ts';
 export type { CrdtView } from './merge-state.ts';
 export { CrdtData, type CrdtOptions } from './crdt-data.ts';
-export { hasSeenNothing } from './question.ts';
+export { hasSeenNothing } from './sync-request.ts';
 export { replicaId } from './replicas.ts';

@@ -19,7 +19,7 @@ import {
   type BuiltInPart,
 } from '../../../machine/abilities.ts';
 import { builtInPart } from '../../../machine/baseline.ts';
-import { attach } from '../../../machine/questions.ts';
+import { attach } from '../../../machine/lookups.ts';
 import {
   CONTENTS,
   type Askable,

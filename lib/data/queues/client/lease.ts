@@ -102,13 +102,13 @@ export class Lease {
     if (this.#endMs >= earlierEndMs) return;
     // The timers of the longer lease would fire when another worker has the job already.
     if (this.keeper !== undefined) this.#renewIn(this.lengthMs / RENEWALS);
-    if (this.#endTimer !== undefined) this.#watchAnew();
+    if (this.#endTimer !== undefined) this.#restartWatch();
   }
 
   /** Lets a time limit count from now. The renewals end with it. */
   limitTo(timeLimitMs: number): void {
     this.#limitMs = performance.now() + timeLimitMs;
-    this.#watchAnew();
+    this.#restartWatch();
   }
 
   /** Renews the lease now, and from then on until the job is over. */
@@ -118,13 +118,13 @@ export class Lease {
     if (job.end !== null) return;
     clearTimeout(this.#renewal);
     keeper?.renewals.sent(job);
-    const goOn = (error?: unknown): void => {
+    const afterRenewal = (error?: unknown): void => {
       const isAnswered = !isRetryable(error);
       if (isAnswered) keeper?.renewals.answered(job);
       this.#renewIn(Math.min(this.lengthMs / RENEWALS, isAnswered ? Infinity : RENEW_AGAIN_MS));
       this.noteRefusal(error);
     };
-    job.extend().then(goOn, goOn);
+    job.extend().then(afterRenewal, afterRenewal);
     // A program that never reads the signal continues its job during an outage, so the renewals must continue
     // too.
     if (keeper?.alwaysSettles !== true && (job.isWatched || this.#limitMs < Infinity)) this.watch();
@@ -152,7 +152,7 @@ export class Lease {
         this.#job.lose('timedOut', timeLimitError()),
       );
     this.#endTimer = setTimeout(
-      () => this.#watchAnew(),
+      () => this.#restartWatch(),
       Math.min(this.#endMs - nowMs + 1, MAX_TIMER_MS),
     ).unref();
   }
@@ -187,7 +187,7 @@ export class Lease {
     this.keeper = undefined;
   }
 
-  #watchAnew(): void {
+  #restartWatch(): void {
     clearTimeout(this.#endTimer);
     this.#endTimer = undefined;
     this.watch();

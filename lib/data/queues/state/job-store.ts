@@ -18,7 +18,7 @@ import { type GroupCursor, Rule } from './groups/group-cursor.ts';
 import { JobGroups, readyOf } from './groups/job-groups.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
 import { createTables, type JobTables, sectionsAt, timedMapsOf } from './job-tables.ts';
-import { LostBodies } from './mending/lost-bodies.ts';
+import { LostBodies } from './repair/lost-bodies.ts';
 import { QueuePolicies } from './queue-policies.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
 import { DEFAULTS, Head, QueueHead, Stat, State, STATES, STATS_BYTES } from './queue-head.ts';

@@ -4,7 +4,7 @@ import { ID_AT, JOB_AT, JobKey, KEY_END } from './job-key.ts';
 
 /** The end of the delay of a successor that waits only for its predecessor. No clock reaches it. */
 export const HELD_MS: number = 2 ** 48 - 1;
-/** The same for a job that cannot be read. See `JobSiding`. */
+/** The same for a job that cannot be read. See `JobParking`. */
 export const ASIDE_MS: number = HELD_MS - 1;
 
 /**

@@ -1,6 +1,6 @@
 import { GROWTH, type SpaceUse } from '../../../machine/abilities.ts';
 import type { Siblings } from '../../../machine/combined/combine.ts';
-import { spaceUseOf } from '../../../machine/questions.ts';
+import { spaceUseOf } from '../../../machine/lookups.ts';
 import { ask, type Askable } from '../../../machine/router.ts';
 
 interface Change {

@@ -39,7 +39,7 @@ import { unlessLost, UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import { CommandError } from '../../../machine/faults/command-error.ts';
 import { callsIn, mayTake, readAhead, readCertain } from './damage/forecast.ts';
 import { nameOfPlace } from './damage/lost-places.ts';
-import { mend } from './damage/mending.ts';
+import { repair } from './damage/repair.ts';
 import { SkippedContents } from './damage/skipped-contents.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
@@ -242,9 +242,9 @@ export class RulesPart extends CollectionPart {
     discard: (ranges, revision) => {
       this.discardKeys(ranges, revision);
       if (revision === null) return null;
-      this.mend(ranges, (state, loss) => {
+      this.repair(ranges, (state, loss) => {
         const tables = state as unknown as Tables;
-        mend(tables, loss, (step) => {
+        repair(tables, loss, (step) => {
           const store = new Store(tables, { ...NO_TIME, revision }, this.#level.inForce, this.#node.idFloor);
           step(store);
           store.save();

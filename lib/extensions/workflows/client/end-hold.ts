@@ -1,4 +1,4 @@
-import { hasCode } from '../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../data/queues/client/retry-command.ts';
 import type { TransactionOptions } from '../../../data/transactions/client/transaction-runner.ts';
 import { noRun } from '../errors.ts';
 import { type Head, HELD, heldId } from '../layout.ts';

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { isOutage } from '../../../client/outage.ts';
-import { hasCode } from '../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../data/queues/client/retry-command.ts';
 import type { TransactionOptions } from '../../../data/transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
 import {

@@ -5,7 +5,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { activeTraceparent } from '../../../util/open-telemetry.ts';
 import { MapInTransaction } from '../../../data/maps/client/map-in-transaction.ts';
 import { Maps } from '../../../data/maps/operations.ts';
-import { hasCode } from '../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../data/queues/client/retry-command.ts';
 import type { Job } from '../../../data/queues/client/job.ts';
 import { QueueInTransaction } from '../../../data/queues/client/queue-in-transaction.ts';
 import { Queues } from '../../../data/queues/operations.ts';

@@ -2,7 +2,7 @@ import type { QueryOptions } from '../../../client/options.ts';
 import { isWorthWaiting } from '../../../client/retry.ts';
 import { givenOf } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
-import { hasCode } from '../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../data/queues/client/retry-command.ts';
 import { JobQueue } from '../../../data/queues/client/job-queue.ts';
 import { lostRun, noResult, noRun } from '../errors.ts';
 import {

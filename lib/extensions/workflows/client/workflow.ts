@@ -18,7 +18,7 @@ import {
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import { jobTimeout } from '../../../data/queues/client/failure.ts';
-import { hasCode } from '../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../data/queues/client/retry-command.ts';
 import { JobQueue } from '../../../data/queues/client/job-queue.ts';
 import type { Recurrence } from '../../../data/queues/recurrence/recurrence.ts';
 import { describeRun } from '../errors.ts';

@@ -12,7 +12,7 @@ import { pause } from '../../../util/runtime.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { inOwnContext } from '../../../util/own-context.ts';
 import { describeFailure } from '../../../util/describe-failure.ts';
-import { hasCode } from '../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../data/queues/client/retry-command.ts';
 import { JobQueue } from '../../../data/queues/client/job-queue.ts';
 import type { Job } from '../../../data/queues/client/job.ts';
 import { ClosedClientGrace } from '../../../data/queues/client/worker/closed-client-grace.ts';

@@ -3,7 +3,7 @@ import type { LogSlice } from '../../../log/log-store.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry-copies.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import type { EntryQuestions } from './entry-questions.ts';
+import type { EntryQueries } from './entry-queries.ts';
 import { logGuesses } from './log-guesses.ts';
 
 /** In election timeouts: how long an entry that the disk does not deliver is tried again. */
@@ -22,12 +22,12 @@ export interface EntryCounts {
  */
 export class EntryFetch {
   readonly #deps: EntryFetchDeps;
-  readonly #questions: EntryQuestions;
+  readonly #queries: EntryQueries;
   readonly #counts: EntryCounts;
 
-  constructor(deps: EntryFetchDeps, questions: EntryQuestions, counts: EntryCounts) {
+  constructor(deps: EntryFetchDeps, queries: EntryQueries, counts: EntryCounts) {
     this.#deps = deps;
-    this.#questions = questions;
+    this.#queries = queries;
     this.#counts = counts;
   }
 
@@ -51,10 +51,10 @@ export class EntryFetch {
     const copies = new EntryCopies();
     copies.add(copyOfOffer(own, 0));
     let whole = copies.wholeCopy(own);
-    const silent = new Set(this.#questions.members);
-    for (const peer of this.#questions.peers) {
+    const silent = new Set(this.#queries.members);
+    for (const peer of this.#queries.peers) {
       if (whole !== null) break;
-      const answer = await this.#questions.ask(peer, range);
+      const answer = await this.#queries.ask(peer, range);
       if (answer !== null) silent.delete(peer);
       for (const copy of answer?.copies ?? []) copies.add(copyOfOffer(copy, peer));
       whole = copies.wholeCopy(own);

@@ -9,7 +9,7 @@ import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry
 import type { CommonDeps } from '../../common-deps.ts';
 import type { SpaceGuard } from '../../shortage/space-guard.ts';
 import type { RecordBuffer } from '../../loop/record-buffer.ts';
-import type { EntryQuestions } from './entry-questions.ts';
+import type { EntryQueries } from './entry-queries.ts';
 
 export interface LogAdoptionDeps extends Pick<CommonDeps, 'core' | 'loop' | 'options' | 'wake' | 'failed'> {
   readonly records: Pick<RecordBuffer, 'keep'>;
@@ -26,12 +26,12 @@ const MAX_BYTES = 128 << 20;
  */
 export class LogAdoption {
   readonly #deps: LogAdoptionDeps;
-  readonly #questions: EntryQuestions;
+  readonly #queries: EntryQueries;
   #isRunning = false;
 
-  constructor(deps: LogAdoptionDeps, questions: EntryQuestions) {
+  constructor(deps: LogAdoptionDeps, queries: EntryQueries) {
     this.#deps = deps;
-    this.#questions = questions;
+    this.#queries = queries;
   }
 
   /** Called when a peer cannot rebuild its damaged log, which ends at `end`. */
@@ -64,10 +64,10 @@ export class LogAdoption {
     const { core, loop } = this.#deps;
     const isKnown = (): boolean =>
       copies.wholeCopy(entry) !== null && (entry.index === 1 || copies.termBefore(entry) !== 0);
-    for (const peer of this.#questions.peers) {
+    for (const peer of this.#queries.peers) {
       if (isKnown() || loop.stopped || !core.mayAdopt(end)) break;
       const first = Math.max(1, Math.min(core.lastIndex, entry.index - 1));
-      const offer = await this.#questions.ask(peer, { first, last: entry.index });
+      const offer = await this.#queries.ask(peer, { first, last: entry.index });
       for (const copy of offer?.copies ?? []) copies.add(copyOfOffer(copy, peer));
     }
     return isKnown();

@@ -1,7 +1,7 @@
 import type { EntriesOffer, EntryRange } from '../../../../protocol/peer/peer-log-repair.ts';
 import type { RecoveryStep } from '../../../core/recovery/steps.ts';
 import type { EntryId, NodeId } from '../../../core/types.ts';
-import type { LogHelp, MendingProgress } from '../../../log/log-store.ts';
+import type { LogHelp, RebuildProgress } from '../../../log/log-store.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { QuarantineGuard } from '../../health/quarantine-guard.ts';
 import { describeDoubt, describeSilence } from '../../health/quarantine-obstacles.ts';
@@ -9,11 +9,11 @@ import type { EntryCache } from '../../loop/entry-cache.ts';
 import type { PeerFrames } from '../../hooks.ts';
 import { EndPoll } from './end-poll.ts';
 import { type EntryCounts, EntryFetch } from './entry-fetch.ts';
-import { EntryQuestions, type EntryQuestionsDeps, NO_ENTRIES } from './entry-questions.ts';
+import { EntryQueries, type EntryQueriesDeps, NO_ENTRIES } from './entry-queries.ts';
 import { LogAdoption, type LogAdoptionDeps } from './log-adoption.ts';
 import { logGuesses } from './log-guesses.ts';
 
-export interface LogRepairDeps extends EntryQuestionsDeps, LogAdoptionDeps, Pick<CommonDeps, 'clock'> {
+export interface LogRepairDeps extends EntryQueriesDeps, LogAdoptionDeps, Pick<CommonDeps, 'clock'> {
   readonly cache: Pick<EntryCache, 'reset'>;
   readonly quarantine: Pick<QuarantineGuard, 'advanceRecovery' | 'ended' | 'obstacle'>;
 }
@@ -30,7 +30,7 @@ export class LogRepair {
   readonly counts: EntryCounts & { logCorrections: number };
   readonly peerFrames: PeerFrames;
   readonly #deps: LogRepairDeps;
-  readonly #questions: EntryQuestions;
+  readonly #queries: EntryQueries;
   readonly #endPoll: EndPoll;
   /** Set if there was nothing to repair, or the repair has ended. */
   #isOver = false;
@@ -51,23 +51,23 @@ export class LogRepair {
     const { core, log, options } = deps;
     this.#deps = deps;
     this.counts = {
-      logCorrections: log.recovery.mended?.length ?? 0,
+      logCorrections: log.recovery.corrections?.length ?? 0,
       repairedEntries: 0,
       repairedEntryBytes: 0,
     };
     this.#isOver = !core.keepDamagedLog(true);
     this.#progressMs = options.runtime.now();
-    const questions = (this.#questions = new EntryQuestions(deps, (end) => adoption.begin(end)));
-    const fetch = new EntryFetch(deps, questions, this.counts);
-    const adoption: LogAdoption = new LogAdoption(deps, questions);
-    this.#endPoll = new EndPoll(deps, questions);
-    this.peerFrames = questions.peerFrames;
+    const queries = (this.#queries = new EntryQueries(deps, (end) => adoption.begin(end)));
+    const fetch = new EntryFetch(deps, queries, this.counts);
+    const adoption: LogAdoption = new LogAdoption(deps, queries);
+    this.#endPoll = new EndPoll(deps, queries);
+    this.peerFrames = queries.peerFrames;
     log.fetchEntry = (index) => fetch.fetch(index);
   }
 
-  /** See `EntryQuestions.members`. Includes members that are down. */
+  /** See `EntryQueries.members`. Includes members that are down. */
   get members(): NodeId[] {
-    return this.#questions.members;
+    return this.#queries.members;
   }
 
   nextTurnMs(): number {
@@ -80,7 +80,7 @@ export class LogRepair {
   }
 
   close(): void {
-    this.#questions.close();
+    this.#queries.close();
   }
 
   #advance(now: number): void {
@@ -96,7 +96,7 @@ export class LogRepair {
     const step = quarantine.advanceRecovery();
     quarantine.obstacle = this.#obstacle(step);
     if (step?.kind === 'rebuild' && this.#end === undefined) this.#restartAsking();
-    if (now < this.#dueMs && this.#questions.peers.every((peer) => this.#asked.has(peer))) return;
+    if (now < this.#dueMs && this.#queries.peers.every((peer) => this.#asked.has(peer))) return;
     this.#dueMs = now + options.electionTimeoutMs;
     if (step === null) return;
     this.#isRunning = true;
@@ -110,24 +110,22 @@ export class LogRepair {
 
   /** A leader that has already answered cannot supply the entries: it has only a snapshot, or different entries. */
   #leaderMaySupply(now: number): boolean {
-    const { core, options, registry } = this.#deps;
-    const { leader } = core;
-    if (this.#answered.has(leader)) return false;
-    if (registry.connected.has(leader) && !this.#questions.peers.includes(leader)) return false;
+    const { core, options } = this.#deps;
+    if (this.#answered.has(core.leader)) return false;
     return now - this.#progressMs < PATIENCE_TIMEOUTS * options.electionTimeoutMs;
   }
 
   /** Asks one peer after the other, until one has helped. */
   async #round(): Promise<void> {
     const { core, loop, options } = this.#deps;
-    const { peers } = this.#questions;
+    const { peers } = this.#queries;
     // Nothing is guessed in the first round: the others may be about to repair themselves, or to elect a leader.
-    const isRepeated = this.#questions.members.every((id) => this.#answered.has(id));
+    const isRepeated = this.#queries.members.every((id) => this.#answered.has(id));
     for (const peer of peers) this.#asked.add(peer);
     if (this.#wanted === null && (await this.#repairWith({}))) return;
     const rank = (peer: NodeId): number => (this.#silent.has(peer) ? 2 : peer === core.leader ? 0 : 1);
     for (const peer of peers.sort((a, b) => rank(a) - rank(b))) {
-      const offer = await this.#questions.ask(peer, this.#wanted ?? NO_ENTRIES, this.#stuckAt(peer));
+      const offer = await this.#queries.ask(peer, this.#wanted ?? NO_ENTRIES, this.#stuckAt(peer));
       if (offer !== null && (await this.#take(peer, offer))) return;
       if (offer !== null) continue;
       this.#silent.add(peer);
@@ -154,7 +152,7 @@ export class LogRepair {
     const { log, loop, options, registry } = this.#deps;
     if (loop.stopped || registry.eviction !== null) return true;
     this.#end = this.#rebuildEnd();
-    const progress = await log.mend({ ...help, end: this.#end });
+    const progress = await log.rebuild({ ...help, end: this.#end });
     const { recovery, refusal, wanted } = progress;
     if (refusal !== null) {
       options.logger.warn({}, `only a leader can replace the damaged log: ${refusal}`);
@@ -177,7 +175,7 @@ export class LogRepair {
     return step?.kind === 'rebuild' ? step.end : undefined;
   }
 
-  #finish({ recovery, guessed, entries, bytes }: MendingProgress): void {
+  #finish({ recovery, guessed, entries, bytes }: RebuildProgress): void {
     const { cache, clock, core, loop, options, quarantine, registry } = this.#deps;
     logGuesses(options.logger, guessed);
     this.counts.logCorrections += guessed.length;
@@ -210,7 +208,7 @@ export class LogRepair {
     if (step?.kind === 'inDoubt') return describeDoubt(step.others);
     const wanted = this.#wanted;
     if (core.leader !== 0 || wanted === null) return null;
-    const silent = this.#questions.members.filter((id) => !this.#answered.has(id));
+    const silent = this.#queries.members.filter((id) => !this.#answered.has(id));
     const what = `Entry ${Math.max(wanted.first, wanted.last)} is missing${wanted.first < wanted.last ? ', as are some earlier entries' : ''}`;
     return silent.length > 0
       ? `${what}. ${describeSilence(silent)}`

@@ -2,7 +2,7 @@ import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
 import type { NodeId } from '../../../core/types.ts';
 import { LAST_COPY_LEVEL } from '../../../machine/engine-levels.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import type { PageFetch } from '../heal/page-fetch.ts';
+import type { PageFetch } from '../pages/page-fetch.ts';
 import type { RepairNotices } from './repair-notices.ts';
 
 export interface DamagedTransfersDeps extends Pick<CommonDeps, 'connected' | 'core' | 'log' | 'state'> {

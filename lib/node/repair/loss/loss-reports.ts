@@ -5,7 +5,7 @@ import { type Finding, problem, warning } from '../../../util/finding.ts';
 import { counted } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import { ABSENCES } from '../../snapshots/absent-files.ts';
-import type { PageJob } from '../heal/page-job.ts';
+import type { PageJob } from '../pages/page-job.ts';
 import { describePlace } from '../stores.ts';
 
 const MAX_FINDINGS = 10;

@@ -11,7 +11,7 @@ import { askLoss, type Askable } from '../../../machine/router.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
-import type { PageFetch } from '../heal/page-fetch.ts';
+import type { PageFetch } from '../pages/page-fetch.ts';
 import type { RepairState } from '../next-step.ts';
 import { forecast } from './forecast.ts';
 import { PausedOperations } from './paused-operations.ts';

@@ -7,7 +7,7 @@ import { button, buttons, faultView, field, form } from './widgets.js';
 /** @import { Content } from './element.js' */
 
 /**
- * @typedef {object} Question
+ * @typedef {object} Confirmation
  * @property {string} title
  * @property {Content} warning the consequences
  * @property {string} action the text of the button that confirms
@@ -21,7 +21,7 @@ const typable = (/** @type {string} */ text) => text.replace(/\s+/g, ' ').trim()
 /**
  * Asks before a change that cannot be undone. The focus starts on the field, or on the button that changes nothing.
  *
- * @param {Question} question
+ * @param {Confirmation} confirmation
  * @param {() => unknown} onConfirm called once; replaces the dialog when it is done
  */
 export function openConfirmation({ title, warning, action, expected, label = '' }, onConfirm) {
@@ -56,30 +56,30 @@ export function openConfirmation({ title, warning, action, expected, label = '' 
  * A button that asks, makes the change, and says what was done.
  *
  * @param {string} text
- * @param {Question & { done: string }} question with the message afterwards
+ * @param {Confirmation & { done: string }} confirmation with the message afterwards
  * @param {() => Promise<unknown>} request
  * @param {Readonly<Record<string, unknown>>} [props]
  */
-export function confirmedButton(text, question, request, props) {
+export function confirmedButton(text, confirmation, request, props) {
   const onConfirm = async () => {
     try {
       await request();
-      openEnd(question.title, question.done);
+      openEnd(confirmation.title, confirmation.done);
     } catch (error) {
       const fault = messageOf(error);
-      openDialog(question.title, () => [faultView(fault), closeView()]);
+      openDialog(confirmation.title, () => [faultView(fault), closeView()]);
     }
     reloadViews();
   };
-  return button(text, () => openConfirmation(question, onConfirm), props);
+  return button(text, () => openConfirmation(confirmation, onConfirm), props);
 }
 
 /**
  * A `confirmedButton` that sends a DELETE request to `path`.
  *
  * @param {string} text
- * @param {Question & { done: string, path: string }} question
+ * @param {Confirmation & { done: string, path: string }} confirmation
  */
-export function removeButton(text, question) {
-  return confirmedButton(text, question, () => ask(question.path, { method: 'DELETE' }));
+export function removeButton(text, confirmation) {
+  return confirmedButton(text, confirmation, () => ask(confirmation.path, { method: 'DELETE' }));
 }

@@ -19,7 +19,7 @@ const USAGE = `npm run chaos:ports -- SCENARIO [options]
                 --mb=4096 --bytes-per-second=400000 --slow-mb=64 --memory-mb=256 --nodes=1
   limited     a client that is limited sends as fast as it can, beside others
                 --requests-per-second=1000 --calls=2000
-  frozen      a node stands still again and again, and is asked as soon as it goes on
+  frozen      a node stands still again and again, and is asked as soon as it continues
                 --rounds=10 --frozen-ms=10000 --median-ms=50 --plain
 `;
 

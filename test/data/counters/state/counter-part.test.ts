@@ -93,7 +93,7 @@ t.test('a snapshot contains the state at the moment when it was taken', async (t
   t.strictSame(again.ask(CounterOp.get, 'c8'), [Status.ok, -2491], 'a damaged one changes nothing');
 });
 
-t.test('a counter with a time to live counts from its first addition, and then begins anew', async (t) => {
+t.test('a counter with a time to live counts from its first addition, and then restarts', async (t) => {
   const counters = new PartRun(new CounterPart());
   t.strictSame(counters.run(CounterOp.addExpiring, 'a', 1, 1000), [Status.ok, [1, 1000]]);
   counters.pass(400);

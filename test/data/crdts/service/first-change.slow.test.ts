@@ -97,7 +97,7 @@ t.test('the others hear of merged data before the first change is acknowledged',
   gate.stall();
   const adding = new MergedCaller(cluster.node(1)).add('likes', 1);
   await until('node 2 to hear of it', () => cluster.disk(2).exists('node/merged'));
-  gate.goOn();
+  gate.resume();
   t.equal(await adding, 1);
 });
 
@@ -117,7 +117,7 @@ t.test('a member that leaves is kept from accepting changes while another one is
   };
   const removing = remove(cluster, first, slow);
   await until('the request to be renewed', () => closes > 1 || leader.status().role !== 'leader');
-  gate.goOn();
+  gate.resume();
   await Promise.all([adding, removing]);
   t.equal(await new MergedCaller(leader).count('likes'), 2);
 });

@@ -74,6 +74,6 @@ t.test('a journal that waits for room holds up no answers, and fills no memory',
   t.equal(await here.counter('likes').add(5, { idempotencyKey: 'first' }), 5);
 
   setFree(cluster, full, 2 ** 30);
-  cluster.gate(full).goOn();
+  cluster.gate(full).resume();
   await until('the node to catch up', async () => (await lastAt(here)) === 22);
 });

@@ -131,7 +131,7 @@ async function stopForRecovery(cluster: NodeCluster) {
   };
 }
 
-t.test('a recovery carries out a drop that is in the log, but in no journal', async (t) => {
+t.test('a recovery executes a drop that is in the log, but in no journal', async (t) => {
   const cluster = await NodeCluster.start(t, 1, FAST_ELECTIONS);
   const caller = new MergedCaller(cluster.node(1));
   await caller.add('kept', 1);

@@ -147,7 +147,7 @@ t.test('a decision about merged data does not make a change of the members fail'
   const before = core.configIndex;
   const dropping = drop(cluster, 'likes');
   await cluster.until('the decision', () => core.configIndex > before);
-  cluster.gate(4).goOn();
+  cluster.gate(4).resume();
   t.match(await adding, { changed: true, config: { voters: [1, 2, 3, 4] } });
   t.equal((await dropping).status, Status.ok);
 });

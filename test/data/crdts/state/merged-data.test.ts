@@ -34,10 +34,10 @@ t.test('consecutive additions are one change, until another node has seen it', a
   like();
   t.equal(changes.position, one);
   // Each of these shows what has been changed so far.
-  b.receive(a.data.answer(b.data.question(), 1000)!);
+  b.receive(a.data.answer(b.data.syncRequest(), 1000)!);
   t.equal(b.ask(MergedOp.get, 'likes'), 2);
   like();
-  a.data.question();
+  a.data.syncRequest();
   like();
   a.save();
   like();
@@ -88,7 +88,7 @@ t.test('in a map, a write that has seen the other value wins, whatever the clock
   for (const peer of [a, b]) t.equal(peer.data.bytes, bytes, 'nothing is left of the other');
 });
 
-t.test('commands that cannot be carried out change nothing', async (t) => {
+t.test('commands that cannot be executed change nothing', async (t) => {
   const peer = new MergedPeer(1, { maxBytes: 100 });
   for (const command of [
     [],

@@ -44,7 +44,7 @@ class Node {
   learnFrom(other: Node, withKeys = true): void {
     const [data, keys] = [this.#data, this.#keys];
     if (withKeys) keys.hear(other.#keys.encode(), 1000);
-    const missing = other.#data.answer(data.question(), 1 << 20);
+    const missing = other.#data.answer(data.syncRequest(), 1 << 20);
     if (missing !== null) data.receive(missing);
     const due = keys.repeatsOf(this.#id).filter(({ first }) => data.has(first));
     data.undo(due, keys.repeated(), new ByteWriter(256));

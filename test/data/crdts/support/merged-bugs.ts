@@ -3,7 +3,7 @@ import type { Bug } from '../../../sim/known-bugs/find-bugs.ts';
 /** Bugs of data that merges, found by `test/data/crdts/state/support/merged-world.ts`. `file` is in lib/, without its ending. */
 export const mergedBugs: readonly Bug[] = [
   {
-    name: 'a node goes on as its former self',
+    name: 'a node continues as its former self',
     seenIn: 'actor-ts #955; Yjs, client ids that are used again',
     file: 'data/crdts/state/replicas',
     change: [['id.set(random, 4);', '']],
@@ -13,7 +13,7 @@ export const mergedBugs: readonly Bug[] = [
     name: 'a replica is given up before all have its changes',
     seenIn: 'Akka, pruning after a time',
     file: 'data/crdts/state/census',
-    change: [['question.vector.seenOf(replica) === seen && ', '']],
+    change: [['request.vector.seenOf(replica) === seen && ', '']],
     within: 20,
   },
   {
@@ -24,7 +24,7 @@ export const mergedBugs: readonly Bug[] = [
     within: 20,
   },
   {
-    name: 'a change that comes during a comparison brings back what was removed',
+    name: 'a change that comes during a comparison revives what was removed',
     seenIn: 'here, before its first commit',
     file: 'data/crdts/state/comparison',
     change: [['return comparePositions(position, progress.from) <= 0;', 'return false;']],
@@ -34,7 +34,7 @@ export const mergedBugs: readonly Bug[] = [
   {
     name: 'a comparison is continued by another node',
     seenIn: 'here, before its first commit',
-    file: 'data/crdts/state/question',
+    file: 'data/crdts/state/sync-request',
     change: [['isReplicaAt(asked, bytes, at)', 'true']],
     within: 100,
   },

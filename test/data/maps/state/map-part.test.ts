@@ -112,7 +112,7 @@ t.test('lists have pages and a prefix, and tell whether there is more', async (t
 t.test('entries expire, a limited number at a time', async (t) => {
   const maps = new Maps();
   for (let i = 0; i < 1200; i++) maps.run(MapOp.put, 'm', `${i}`, i, null, 100 + i);
-  maps.run(MapOp.put, 'm', 'for good', 0);
+  maps.run(MapOp.put, 'm', 'forever', 0);
   maps.run(MapOp.put, 'm', '0', 'renewed', null, 5000);
   maps.run(MapOp.put, 'm', '1', 'kept');
   t.equal(maps.part.dueMs(), maps.timeMs + 102);

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '../../../support/tap.ts';
 import { Client, type Job } from '../../../../lib/client/index.ts';
-import { workOf } from '../../../../lib/machine/questions.ts';
+import { workOf } from '../../../../lib/machine/lookups.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 
 type Handle = (job: Job) => Promise<void>;

@@ -58,7 +58,7 @@ t.test('the manual has the table of the code', async (t) => {
   );
 });
 
-t.test('only errors that pass are no fault of the job', async (t) => {
+t.test('only transient errors are no fault of the job', async (t) => {
   const full = client.queue('full');
   await full.set({ maxJobs: 1 });
   const id = await full.push(0);

@@ -47,7 +47,7 @@ async function start(t: Test, settings: { maxTaken?: number } = {}) {
   return { simulation, client, own, stop, working, waitsMs, stream, taken };
 }
 
-t.test('a job of a stream costs one entry, and the last ack follows by itself', async (t) => {
+t.test('a job of a stream costs one entry, and the last ack follows automatically', async (t) => {
   const { simulation, stream, taken, waitsMs } = await start(t);
   const entries = await stream(50);
   t.ok(entries < 1.1, `${entries} entries`);

@@ -106,7 +106,7 @@ t.test('run gets the result of a job that it joins, waiting or running', async (
   t.strictSame(await joined, ['running', 'waiting']);
 });
 
-t.test('a handler knows its last try, and can fail its job for good', async (t) => {
+t.test('a handler knows its last try, and can fail its job permanently', async (t) => {
   const queue = client.queue('final');
   const seen: boolean[] = [];
   working(t, queue, (job) => {
@@ -138,7 +138,7 @@ t.test('a running job hears of its cancellation without a renewal, and that is n
   t.hasStrict(await queue.stats(), { totals: { cancelled: 2, failedTries: 0, done: 0 } });
 });
 
-t.test('a waiting worker goes on when its queue is resumed; delays need not be whole', async (t) => {
+t.test('a waiting worker continues when its queue is resumed; delays need not be whole', async (t) => {
   const queue = client.queue('paused');
   await queue.pause();
   const done: unknown[] = [];

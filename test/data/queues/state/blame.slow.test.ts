@@ -72,7 +72,7 @@ t.test('of a thousand jobs in batches, only the one that fails its batch fails',
   t.equal(failures, 5, 'batches of 100, 50, 12, 3 and 1');
 });
 
-t.test('a job that was handed out by itself pays, whatever its worker says', async (t) => {
+t.test('a job that was handed out alone pays, whatever its worker says', async (t) => {
   const jobs = withJobs(1);
   for (let i = 0; i < 2; i++, jobs.pass(1000)) jobs.report(Table.fail, jobs.takeAs('w')[0]!, { together: 2 });
   t.strictSame(jobs.outcomes(1), ['excused', 'failed']);
@@ -282,7 +282,7 @@ t.test('jitter spreads retries, also at the ceiling', async (t) => {
   t.equal(jobs.fail(jobs.take()!, '')[1], 700);
 });
 
-t.test('jobs from before the level go on, and none of this happens until then', async (t) => {
+t.test('jobs from before the level continue, and none of this happens until then', async (t) => {
   const jobs = new RecordedJobs(false).withQueue({ maxTries: 1 });
   jobs.send(Table.pushMany, { values: numbers(3) });
   t.throws(() => jobs.takeAs('w'), { code: 'BAD_COMMAND' });
@@ -301,6 +301,6 @@ t.test('jobs from before the level go on, and none of this happens until then', 
   ]);
   jobs.set({ maxFailed: 2 });
   jobs.pass(0);
-  t.strictSame(await jobs.carryOut(Table.retry), { retried: 2 });
+  t.strictSame(await jobs.execute(Table.retry), { retried: 2 });
   t.strictSame(jobs.drain(), [1, 2]);
 });

@@ -13,14 +13,14 @@ t.test('a failed job is retried with its key, unless a debounced push has replac
   const jobs = new RecordedJobs();
   const [older, newer] = [jobs.addFailed('down', SAVE, 'draft 1'), jobs.addFailed('down', SAVE, 'draft 2')];
   t.throws(() => jobs.send(Table.retry, { id: older }), { code: 'CONFLICT', message: /newer job/ });
-  t.strictSame(await jobs.carryOut(Table.retry), { retried: 1 });
+  t.strictSame(await jobs.execute(Table.retry), { retried: 1 });
   t.equal(jobs.add('again', { key: 'page' }), newer);
   t.strictSame(jobs.drain(), ['draft 2']);
 
   jobs.addFailed('down', SAVE, 'draft 3');
   jobs.add('draft 4', SAVE);
   jobs.drain();
-  t.strictSame([await jobs.carryOut(Table.retry), jobs.counts], [{ retried: 0 }, [0, 0, 0, 0]]);
+  t.strictSame([await jobs.execute(Table.retry), jobs.counts], [{ retried: 0 }, [0, 0, 0, 0]]);
 });
 
 t.test('a push without debounce replaces no failed job: all are retried, one after the other', async (t) => {
@@ -28,7 +28,7 @@ t.test('a push without debounce replaces no failed job: all are retried, one aft
   for (const mail of ['Monday', 'Tuesday']) jobs.addFailed('down', { key: 'ann' }, mail);
   jobs.add('Wednesday', { key: 'ann' });
   let running = jobs.take()!;
-  t.strictSame(await jobs.carryOut(Table.retry), { retried: 2 });
+  t.strictSame(await jobs.execute(Table.retry), { retried: 2 });
   await jobs.restart();
   for (const value of ['Monday', 'Tuesday']) {
     t.equal(jobs.take(), null);
@@ -49,7 +49,7 @@ t.test('a copy of a queue has the last value of each key, and every job that wai
     if (push !== undefined)
       copy.send(Table.push, { ...push, value: decodeValue(push['value'] as Uint8Array) });
   }
-  t.strictSame(await copy.carryOut(Table.retry), { retried: 0 });
+  t.strictSame(await copy.execute(Table.retry), { retried: 0 });
   await copy.restart();
   const running = [copy.take()!, copy.take()!];
   t.match(running, [{ value: 'draft 3' }, { value: 'Tuesday' }]);
@@ -77,7 +77,7 @@ t.test('copied runs of a schedule keep their times', async (t) => {
     return job;
   });
   for (const { id } of runs) copy.send(Table.push, { ...jobs.part.pastJob('q', id)!.push, value: null });
-  t.strictSame(await copy.carryOut(Table.retry), { retried: 1 });
+  t.strictSame(await copy.execute(Table.retry), { retried: 1 });
   for (const { dueMs } of runs.reverse()) {
     const job = copy.take()!;
     t.type(dueMs, 'number');
@@ -112,8 +112,8 @@ t.test('retried runs of a schedule keep their times, and run one after the other
     if (run < 3) jobs.fail(job, 'down');
     return job;
   });
-  t.strictSame(await jobs.carryOut(Table.retry), { retried: 2 });
-  t.strictSame(await jobs.carryOut(Table.promote), { promoted: 0 });
+  t.strictSame(await jobs.execute(Table.retry), { retried: 2 });
+  t.strictSame(await jobs.execute(Table.promote), { promoted: 0 });
   await jobs.restart();
   let running = runs[2]!;
   for (const { id, dueMs } of runs.slice(0, 2)) {

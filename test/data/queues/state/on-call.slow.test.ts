@@ -57,7 +57,7 @@ t.test(
       });
     jobs.addFailed('timeout');
     jobs.addFailed('timeout of the bank');
-    const { reasons } = (await jobs.carryOut(Table.reasons)) as unknown as FailureSummary;
+    const { reasons } = (await jobs.execute(Table.reasons)) as unknown as FailureSummary;
     t.strictSame(
       reasons.map(({ jobs: count, reason }) => [count, reason]),
       [
@@ -66,19 +66,15 @@ t.test(
         [1, 'timeout of the bank'],
       ],
     );
-    t.match(await jobs.carryOut(Table.reasons, { group: 'g1' }), { reasons: [{ jobs: 2250, lastId: 4500 }] });
-    t.strictSame(await jobs.carryOut(Table.discard, { pattern: reasons[1]!.pattern }), { discarded: 1 });
-    t.strictSame(
-      await jobs.carryOut(Table.discard, { reason: 'a.js' }),
-      { discarded: 0 },
-      'not by the stack',
-    );
-    t.strictSame(await jobs.carryOut(Table.retry, { pattern: reasons[0]!.pattern, group: 'g0' }), {
+    t.match(await jobs.execute(Table.reasons, { group: 'g1' }), { reasons: [{ jobs: 2250, lastId: 4500 }] });
+    t.strictSame(await jobs.execute(Table.discard, { pattern: reasons[1]!.pattern }), { discarded: 1 });
+    t.strictSame(await jobs.execute(Table.discard, { reason: 'a.js' }), { discarded: 0 }, 'not by the stack');
+    t.strictSame(await jobs.execute(Table.retry, { pattern: reasons[0]!.pattern, group: 'g0' }), {
       retried: 2250,
     });
-    t.strictSame(await jobs.carryOut(Table.discard, { reason: 'mailbox' }), { discarded: 2250 });
+    t.strictSame(await jobs.execute(Table.discard, { reason: 'mailbox' }), { discarded: 2250 });
     t.strictSame(jobs.counts, [2250, 0, 0, 1]);
-    await t.rejects(jobs.carryOut(Table.discard, { id: 1, group: 'g0' }), { code: 'MALFORMED' });
+    await t.rejects(jobs.execute(Table.discard, { id: 1, group: 'g0' }), { code: 'MALFORMED' });
   },
 );
 
@@ -112,8 +108,8 @@ t.test('delayed jobs can be run now', async (t) => {
     [{ group: 'b' }, ['b']],
     [{}, ['c']],
   ] as const)
-    t.strictSame([await jobs.carryOut(Table.promote, filter), jobs.drain()], [{ promoted: 1 }, values]);
-  await t.rejects(jobs.carryOut(Table.promote, { id: reminder }), { code: 'NOT_FOUND' });
+    t.strictSame([await jobs.execute(Table.promote, filter), jobs.drain()], [{ promoted: 1 }, values]);
+  await t.rejects(jobs.execute(Table.promote, { id: reminder }), { code: 'NOT_FOUND' });
 });
 
 t.test('one group can be paused, also before it has jobs', async (t) => {
@@ -180,9 +176,9 @@ t.test('a row chooses exactly its status, and a pattern without one chooses all'
   const jobs = new RecordedJobs();
   for (const status of [503, 503, 404, 7]) jobs.addFailed(`the API answered ${status}`);
   jobs.addFailed('the bank answered 503');
-  t.match(await jobs.carryOut(Table.reasons), { reasons: [{ jobs: 4 }, { jobs: 1 }] }, 'before the level');
+  t.match(await jobs.execute(Table.reasons), { reasons: [{ jobs: 4 }, { jobs: 1 }] }, 'before the level');
   jobs.part.activate(featureOfLevel(QueueLevel.statuses));
-  const { reasons } = (await jobs.carryOut(Table.reasons)) as unknown as FailureSummary;
+  const { reasons } = (await jobs.execute(Table.reasons)) as unknown as FailureSummary;
   t.strictSame(
     await Promise.all(reasons.map(async ({ pattern }) => [pattern, await idsOf(jobs, { pattern })])),
     [
@@ -197,5 +193,5 @@ t.test('a row chooses exactly its status, and a pattern without one chooses all'
     { reasons: [{ jobs: 4 }, { jobs: 1 }] },
     'as earlier clients ask',
   );
-  t.strictSame(await jobs.carryOut(Table.retry, { pattern: 'the API answered …' }), { retried: 4 });
+  t.strictSame(await jobs.execute(Table.retry, { pattern: 'the API answered …' }), { retried: 4 });
 });

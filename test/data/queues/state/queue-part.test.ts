@@ -61,7 +61,7 @@ t.test('a job whose lease has ended is available again in its old place, and a l
   t.equal(queues.run(Op.extend, 'q', 1, 4)[0], conflict);
   t.strictSame(queues.run(Op.extend, 'q', 2, 5, 5000), [ok, 5000]);
   queues.pass(4999);
-  t.strictSame(countsOf(queues), [1, 0, 2, 0], 'a lease that is renewed goes on');
+  t.strictSame(countsOf(queues), [1, 0, 2, 0], 'a lease that is renewed continues');
   t.equal(queues.run(Op.ack, 'q', 1, again[1])[0], ok);
   t.end();
 });
@@ -261,7 +261,7 @@ t.test('all workers together have at most maxTaken jobs at a time', async (t) =>
   t.strictSame(take()[1][0], id, 'it keeps its place');
   t.strictSame(take(), [empty, null], 'also after a restart');
   queues.pass(1000);
-  t.strictSame(countsOf(queues), [1, 0, 0, 1], 'it failed for good when its lease ended');
+  t.strictSame(countsOf(queues), [1, 0, 0, 1], 'it failed permanently when its lease ended');
   t.equal(take()[1][0], id + 1);
   t.strictSame((queues.ask(Op.info, 'q')[1] as [unknown, unknown])[1], [30_000, 2, 0, 3_600_000, 0, 1]);
 });

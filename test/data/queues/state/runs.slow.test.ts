@@ -97,7 +97,7 @@ t.test(
       q.add('last', { key: 'k', debounce });
       t.equal(q.take(), null);
       q.report(Queues.fail, job, { reason: 'too long' });
-      await q.carryOut(Queues.retry);
+      await q.execute(Queues.retry);
       t.strictSame(q.drain(), debounce ? ['last'] : ['again', 'hangs']);
     }
   },
@@ -146,7 +146,7 @@ t.test(
           [limits, limits, [0, 0, 0, limits.size]],
           `seed ${seed}, ${life}`,
         );
-        await q.carryOut(Queues.retry);
+        await q.execute(Queues.retry);
       }
     }
   },
@@ -198,7 +198,7 @@ t.test('a last run that is given back late does not start after its failure was 
       if (notice === 'expired') q.pass(30_000);
       q.report(Queues.giveBack, job, { unstarted: true });
       t.equal(q.inspect(id).state, notice === 'unseen' ? 'waiting' : 'failed', notice);
-      await q.carryOut(Queues.retry);
+      await q.execute(Queues.retry);
       t.strictSame(q.drain(), ['order']);
     }
 });
@@ -216,7 +216,7 @@ t.test('a lower maxRuns also holds for the jobs that wait', async (t) => {
       q.withQueue({ maxRuns: 1 });
       t.strictSame([q.drain(), q.counts, q.outcomes(id).length], [['new'], [0, 0, 0, 1], 1], end);
       t.match(q.send(Queues.takeFailed, { count: 9 }), { jobs: [{ id, reason: /maxRuns.*lowered/ }] });
-      await q.carryOut(Queues.retry);
+      await q.execute(Queues.retry);
       t.strictSame(q.drain(), ['has run']);
     }
 });

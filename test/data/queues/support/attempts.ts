@@ -48,8 +48,8 @@ export class RecordedJobs extends NewJobs {
     return asRecord(operation, answers && readAnswer(answers, out.buffer, 0, out.position, AS_OBJECTS));
   }
 
-  /** Carries out an operation that takes several steps. */
-  async carryOut(operation: Operation, fields: Fields = {}): Promise<Result> {
+  /** Executes an operation that takes several steps. */
+  async execute(operation: Operation, fields: Fields = {}): Promise<Result> {
     return (await operation.run!(operation, fields, async (step, given) => this.send(step, given)))!;
   }
 
@@ -83,7 +83,7 @@ export class RecordedJobs extends NewJobs {
   async find(query: Fields): Promise<JobDetails[]> {
     const found: JobDetails[] = [];
     for (let after: unknown = 0; after !== null;) {
-      const { jobs, next } = await this.carryOut(Table.find, { ...query, after });
+      const { jobs, next } = await this.execute(Table.find, { ...query, after });
       found.push(...(jobs as unknown as JobDetails[]));
       after = next;
     }

@@ -53,7 +53,7 @@ export class ExpiringKey {
     return endMs;
   }
 
-  /** A touch that begins after the end brings nothing back. */
+  /** A touch that begins after the end restores nothing. */
   #latestEndMs(write: Write): number {
     let endMs = write.answeredMs + this.ttlMs;
     for (const { askedMs, answeredMs } of this.#touches)

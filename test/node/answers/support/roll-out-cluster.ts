@@ -44,7 +44,7 @@ export class Cluster {
     return this.done(this.simulation.client({ ...this.#atLeader, timeoutMs: 3000 }).send(command));
   }
 
-  /** What each node that runs answers by itself. */
+  /** What each node that runs answers locally. */
   balances(query = 'balance'): Promise<unknown[] | string> {
     const ask = ({ id }: SimNode): Promise<unknown> =>
       this.simulation

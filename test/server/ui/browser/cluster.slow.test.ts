@@ -84,7 +84,7 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     const found = page.getByRole('list', { name: 'Stacks' }).getByRole('button', { name: '<img' });
     await found.click();
     t.equal(await found.count(), 1);
-    t.equal(await page.getByLabel('Value').count(), 0, 'no value is shown by itself');
+    t.equal(await page.getByLabel('Value').count(), 0, 'no value is shown automatically');
     await button('Top').click();
     t.equal(await page.getByLabel('Value').textContent(), '"<script>alert(2)</script>"');
     await client.stack(name).pushMany([['a,"]', 1], ...Array(20).keys()]);

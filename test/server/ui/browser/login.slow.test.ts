@@ -67,7 +67,7 @@ t.test('a token', { skip: browser === null && 'there is no browser' }, async (t)
     await second.getByLabel('Token').waitFor();
     await page.reload();
     await page.getByRole('heading', { name: 'Nodes' }).waitFor();
-    t.equal(await page.getByLabel('Token').count(), 0, 'the other session goes on');
+    t.equal(await page.getByLabel('Token').count(), 0, 'the other session continues');
     await second.close();
   });
 

@@ -136,7 +136,7 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
   );
   const failed = dialog.getByRole('list', { name: 'Failed jobs' }).locator('> li');
   t.match(await failed.first().textContent(), /no such host: "value":<img.*after 1 attempt/);
-  t.equal(await dialog.getByLabel('Value').count(), 0, 'no value is shown by itself');
+  t.equal(await dialog.getByLabel('Value').count(), 0, 'no value is shown automatically');
   await failed
     .first()
     .getByRole('button', { name: /^Show job/ })

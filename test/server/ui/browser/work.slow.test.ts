@@ -9,7 +9,7 @@ import { Queues } from '../../../../lib/data/queues/operations.ts';
 
 const browser = await TestBrowser.start(t);
 
-t.test('troubled queues come first, and can be mended', { skip: browser === null }, async (t) => {
+t.test('troubled queues come first, and can be repaired', { skip: browser === null }, async (t) => {
   const { client, clock, node } = await startTestNode({ after: (close) => t.teardown(close) });
   const { port } = await startServer({ node, listen: { port: 0 } });
   await Promise.all(Array.from({ length: 48 }, (_, i) => client.queue(`a${i}`).set({ maxTries: 1 })));

@@ -9,7 +9,7 @@ const NAMES = ['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-s
 /** A name that somebody has made to lead to this machine. */
 export const REBOUND_HOST = 'rebound.example';
 
-/** Without these, a browser looks for updates and much else by itself. Tests talk to nobody but their own nodes. */
+/** Without these, a browser looks for updates and much else automatically. Tests talk to nobody but their own nodes. */
 const QUIET = [
   '--disable-gpu',
   '--disable-quic',

@@ -55,7 +55,7 @@ interface Slot {
 }
 
 /**
- * Identical replicas without an operator: they crash, are closed, are cut off, go for good and come back empty. The
+ * Identical replicas without an operator: they crash, are closed, are cut off, leave permanently and come back empty. The
  * nodes and their autopilots are the real ones, and an empty replica decides by `nextStep` over their real answers.
  *
  * Most runs destroy data only if the voters can spare it at that moment. The cluster must then end whole, with every
@@ -75,7 +75,7 @@ export class AutopilotRun {
   readonly #configs = new Map<NodeId, Config>();
   #committed: { readonly index: number; readonly config: Config } = { index: -1, config: nobody };
   #lostMs = -Infinity;
-  #hasBegunAnew = false;
+  #hasNewCluster = false;
 
   constructor(seed: number, trace?: (line: string) => void) {
     const rng = (this.#rng = new Random(seed));
@@ -104,7 +104,7 @@ export class AutopilotRun {
     const client = simulation.client({ timeoutMs: 2000 });
     const answered: number[] = [];
     await this.#pass(1000);
-    for (let step = 0; step < STEPS && !this.#hasBegunAnew; step++) {
+    for (let step = 0; step < STEPS && !this.#hasNewCluster; step++) {
       void client
         .stack('jobs')
         .push(step)
@@ -159,7 +159,7 @@ export class AutopilotRun {
     } else if (this.#isReckless || this.#canSpare(node.id)) {
       this.#lose(slot);
       slot.isGone = kind < 0.8;
-      this.#count(slot.isGone ? 'gone for good' : 'back empty');
+      this.#count(slot.isGone ? 'gone permanently' : 'back empty');
     }
   }
 
@@ -186,7 +186,7 @@ export class AutopilotRun {
   }
 
   async #pass(ms: number): Promise<void> {
-    for (let passedMs = 0; passedMs < ms && !this.#hasBegunAnew; passedMs += 50) {
+    for (let passedMs = 0; passedMs < ms && !this.#hasNewCluster; passedMs += 50) {
       await this.#simulation.run(Math.min(50, ms - passedMs));
       this.#watch();
       for (const slot of this.#slots) {
@@ -226,8 +226,8 @@ export class AutopilotRun {
     if (next.kind === 'initial') {
       if (this.#hasMajority(this.#committed.config))
         throw new Error(`a second cluster begins beside ${JSON.stringify(this.#committed.config)}`);
-      this.#count('begun anew');
-      this.#hasBegunAnew = true;
+      this.#count('new cluster');
+      this.#hasNewCluster = true;
     }
     if (next.kind !== 'joining') return;
     const { peerAddress } = memberOf(this.#simulation.nodes.length + 1);

@@ -8,7 +8,7 @@ import { SimProcess } from './sim-process.ts';
 
 const LIMIT_MS = 25_000;
 
-/** The replicas of one site, under a supervisor that starts each again if it exits by itself. */
+/** The replicas of one site, under a supervisor that starts each again if it exits on its own. */
 export class Fleet {
   readonly platform: Platform;
   readonly site: Site;

@@ -51,7 +51,7 @@ export class SimProcess {
   directory: SimDirectory | null = null;
   /** Whether `ready` has resolved. */
   isReady = false;
-  /** Why it has exited by itself. */
+  /** Why it has exited on its own. */
   failure: Error | null = null;
   readonly #world: ReplicaWorld;
   readonly #name: string;

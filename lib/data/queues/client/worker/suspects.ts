@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PartCalls } from '../../../../client/part-calls.ts';
 import type { Runtime } from '../../../../util/runtime.ts';
-import { insist } from '../insist.ts';
+import { retryCommand } from '../retry-command.ts';
 import type { Job } from '../job.ts';
 
 /**
@@ -110,7 +110,7 @@ export class Suspects {
  * runs anyway, or it would never run.
  */
 export async function beginAlone(job: Job, stopped: AbortSignal): Promise<void> {
-  const refusal = await insist(job, stopped, () => job.begin());
+  const refusal = await retryCommand(job, stopped, () => job.begin());
   if (refusal === null) return;
   job.lease.noteRefusal(refusal.error);
   if (job.lease.forbidden === undefined) job.lose();

@@ -11,7 +11,7 @@ import { Run } from './schedule-runs.ts';
 import { ruleRange, type Schedules } from './schedules.ts';
 import { QueueLevel } from '../../levels.ts';
 import { textOf } from '../job-key.ts';
-import { QueueForecast } from '../mending/queue-forecast.ts';
+import { QueueForecast } from '../repair/queue-forecast.ts';
 import { NumberRow } from '../number-row.ts';
 
 /** How many schedules advance in one step, so that the node can do other work in between. */

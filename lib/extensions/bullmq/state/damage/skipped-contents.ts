@@ -42,11 +42,11 @@ export class SkippedContents {
   exceed(room: number): boolean {
     const bytes = this.#unread.reduce((sum, unread) => sum + unread.bytes, 0);
     if (this.#lateSize + (bytes - MAX_HEADER_BYTES * this.#unread.length) / 3 > room) return true;
-    if (this.#lateSize + bytes > room) this.#insist();
+    if (this.#lateSize + bytes > room) this.#readSkipped();
     return this.#lateSize > room;
   }
 
-  #insist(): void {
+  #readSkipped(): void {
     for (const { key } of this.#unread.splice(0)) this.#lateSize += this.#contents.get(key)!.join('').length;
   }
 

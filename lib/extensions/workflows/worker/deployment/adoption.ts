@@ -1,7 +1,7 @@
 import type { Head, StepRecord } from '../../layout.ts';
 import { runDry } from '../execution/run-dry.ts';
 import { DryRun } from '../replay/dry-run.ts';
-import type { Hold } from '../replay/hold.ts';
+import type { HoldCause } from '../replay/hold.ts';
 import type { Adoption, StoredRun } from '../replay/stored-run.ts';
 import { hasLost } from '../steps/step.ts';
 
@@ -34,7 +34,7 @@ export function modeOf({ head, records, frontier }: StoredRun): 'declared' | 'in
 /** A dry run that has ended, and the hold that it has found. */
 export interface Trial {
   readonly dry: DryRun;
-  readonly hold: Hold | undefined;
+  readonly hold: HoldCause | undefined;
 }
 
 /**

@@ -1,6 +1,6 @@
 import { MapInTransaction } from '../../../../data/maps/client/map-in-transaction.ts';
 import { Maps } from '../../../../data/maps/operations.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { QueueInTransaction } from '../../../../data/queues/client/queue-in-transaction.ts';
 import type { Attempt } from '../../../../data/transactions/client/attempt.ts';
 import type { Definition } from '../../client/definition.ts';
@@ -165,7 +165,7 @@ export async function wakeTime(
   if (runAt <= nowMs + MIN_PARKED_MS) return runAt;
   // Code that is deployed after the take wakes this run again.
   const { entries } = await journal
-    .insist(async () => {
+    .retryCall(async () => {
       const page = await store.page<Deployed>(CODE_KEY, undefined, 1, { level: 'local' });
       return page.revision >= job.token ? page : store.page<Deployed>(CODE_KEY, undefined, 1);
     })

@@ -1,4 +1,4 @@
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { HELD, heldId, heldKey, RunKeys } from '../../layout.ts';
 import type { WorkerContext } from '../context.ts';
 import { hasNewerWorkers } from './deployments.ts';

@@ -3,7 +3,7 @@ import { cut, describeRun, failureOf } from '../../errors.ts';
 import type { Head } from '../../layout.ts';
 import type { RunHold } from '../../types.ts';
 import type { WorkerContext } from '../context.ts';
-import type { Hold } from '../replay/hold.ts';
+import type { HoldCause } from '../replay/hold.ts';
 import { headShowsDeclared } from './adoption.ts';
 
 const MAX_REASON_LENGTH = 2000;
@@ -11,7 +11,7 @@ const MAX_REASON_LENGTH = 2000;
 const FIRST_PAUSE_MS = 5000;
 const MAX_PAUSE_MS = 3_600_000;
 
-export function describeHold({ reason, step, error }: Hold): Omit<RunHold, 'sinceMs'> {
+export function describeHold({ reason, step, error }: HoldCause): Omit<RunHold, 'sinceMs'> {
   return {
     reason: cut(reason, MAX_REASON_LENGTH),
     step,
@@ -23,7 +23,7 @@ export function describeHold({ reason, step, error }: Hold): Omit<RunHold, 'sinc
 export function withHold(
   { store, definition }: WorkerContext,
   head: Head,
-  hold: Hold,
+  hold: HoldCause,
   isAsleep?: true,
 ): Head {
   const { held, tried } = head;
@@ -71,7 +71,7 @@ export function reportHold(
   { store, onError }: WorkerContext,
   id: string,
   { held }: Head,
-  { reason, step, error }: Hold,
+  { reason, step, error }: HoldCause,
 ): void {
   if (held?.reason === cut(reason, MAX_REASON_LENGTH)) return;
   const message = `${describeRun(store.workflow, id)} is held: ${reason}`;

@@ -6,7 +6,7 @@ import type { RunMismatch } from '../../types.ts';
 import { checkArrival } from '../execution/arrivals.ts';
 import { runDry } from '../execution/run-dry.ts';
 import { DryRun } from '../replay/dry-run.ts';
-import { describePlaces, describeUndeclared, type Hold } from '../replay/hold.ts';
+import { describePlaces, describeUndeclared, type HoldCause } from '../replay/hold.ts';
 import { parallelAdditions } from '../replay/parallel-additions.ts';
 import { StoredRun } from '../replay/stored-run.ts';
 import { describeHold } from './holding.ts';
@@ -64,7 +64,7 @@ async function differenceOf(
 async function misfitIn(
   definition: Definition,
   { head, steps, input, messages }: StoredRun,
-): Promise<Hold | undefined> {
+): Promise<HoldCause | undefined> {
   const { schema, label } = definition;
   try {
     if (schema !== undefined && steps === 0 && head!.isChecked !== true)

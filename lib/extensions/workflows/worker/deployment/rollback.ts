@@ -1,6 +1,6 @@
 import type { Definition } from '../../client/definition.ts';
 import type { Head } from '../../layout.ts';
-import type { Hold } from '../replay/hold.ts';
+import type { HoldCause } from '../replay/hold.ts';
 
 /*
  * Runs that have a higher version than the code. A replay cannot show that older code fits such a run: a step may have kept
@@ -26,7 +26,7 @@ function describeNewerRun(definition: Definition, { version }: Head, difference?
 }
 
 /** Returns the hold of a run for which the code `isTooOldFor`. It keeps what a replay has `found`, so that one `resume` waives both. */
-export function rollbackHold(definition: Definition, head: Head, found: Hold | undefined): Hold {
+export function rollbackHold(definition: Definition, head: Head, found: HoldCause | undefined): HoldCause {
   return {
     kind: 'held',
     reason: describeNewerRun(definition, head, found?.difference ?? found?.reason),
@@ -38,7 +38,7 @@ export function rollbackHold(definition: Definition, head: Head, found: Hold | u
 }
 
 /** Replaces the advice to roll the code back or to raise its version, if the code is older than the run. */
-export function withRollbackAdvice(definition: Definition, head: Head, hold: Hold): Hold {
+export function withRollbackAdvice(definition: Definition, head: Head, hold: HoldCause): HoldCause {
   if (hold.difference === undefined || !isNewerRun(definition, head)) return hold;
   return { ...hold, reason: describeNewerRun(definition, head, hold.difference), difference: undefined };
 }

@@ -4,7 +4,7 @@ import type { RunStore } from '../../client/run-store.ts';
 import { runDry } from '../execution/run-dry.ts';
 import { DryRun } from '../replay/dry-run.ts';
 import { storable } from '../replay/ending.ts';
-import { type Hold, undeclaredAdditions } from '../replay/hold.ts';
+import { type HoldCause, undeclaredAdditions } from '../replay/hold.ts';
 import { parallelAdditions } from '../replay/parallel-additions.ts';
 import { type Adoption, StoredRun } from '../replay/stored-run.ts';
 import { findAdoption, modeOf, type Trial } from './adoption.ts';
@@ -14,7 +14,7 @@ import { isTooOldFor, rollbackHold, withRollbackAdvice } from './rollback.ts';
 export interface Verdict {
   readonly stored: StoredRun;
   /** Set if the run would be held. */
-  readonly hold?: Hold | undefined;
+  readonly hold?: HoldCause | undefined;
   /** Whether the run would only keep waiting. */
   readonly isAtRest?: boolean;
   /** The places of the steps that the code has added before stored ones. */

@@ -1,4 +1,4 @@
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { JobQueue } from '../../../../data/queues/client/job-queue.ts';
 import type { Job } from '../../../../data/queues/client/job.ts';
 import { QueueInTransaction } from '../../../../data/queues/client/queue-in-transaction.ts';

@@ -2,7 +2,7 @@ import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep } from '../../../../machine/shared/answer-value.ts';
 import { typed } from '../../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../../util/standard-schema.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 
 /** Whether a check has rejected the value. Otherwise the schema itself has thrown. */
 export function isRefusal(error: unknown): boolean {

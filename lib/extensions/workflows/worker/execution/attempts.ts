@@ -14,7 +14,7 @@ import {
 } from '../../../../data/queues/client/failure.ts';
 import { LAST_RUN_REST_MS } from '../../../../data/queues/client/worker/closed-client-grace.ts';
 import { refuseGeneratorFunction } from '../../../../client/generator-functions.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { DEFAULT_BACKOFF, postponedMs } from '../../../../data/queues/pauses.ts';
 import { stepKeys } from '../../client/workflow-in-transaction.ts';
 import { failureOf, RetryAfterError } from '../../errors.ts';

@@ -84,7 +84,7 @@ async function startChild(
   const key = journal.keys.steps + place;
   const { id: chosen } = options;
   if (earlier !== undefined && chosen !== undefined)
-    await journal.insist(() => removeCancelled(journal, place, workflow, chosen));
+    await journal.retryCall(() => removeCancelled(journal, place, workflow, chosen));
   return journal.commit(async (edit, attempt) => {
     for (let taken = 0; ; taken++) {
       const id = options.id ?? defaultId(journal, place, taken);
@@ -164,7 +164,7 @@ export async function collectDoneChildren(journal: Journal): Promise<number> {
     let end: Pick<Message, 'value' | 'error'> | undefined = told.get(place);
     if (end === undefined) {
       const { workflow, id } = record.child!;
-      const { head } = await journal.insist(() =>
+      const { head } = await journal.retryCall(() =>
         new RunStore(store.calls, workflow).head(id, new RunKeys(id)),
       );
       if (head?.state === 'done' && isChildOf(head, journal.parentAt(place))) end = { value: head.result };

@@ -9,7 +9,7 @@ import { type Ending, MAX_STALL_MS, stalled } from '../replay/ending.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { Lingering } from './lingering.ts';
-import { type Hold, undeclaredAdditions } from '../replay/hold.ts';
+import { type HoldCause, undeclaredAdditions } from '../replay/hold.ts';
 import { parallelAdditions } from '../replay/parallel-additions.ts';
 import { type Deferred, Replay } from '../replay/replay.ts';
 import { RunningSteps } from './running-steps.ts';
@@ -289,7 +289,7 @@ export class Execution extends Replay<Journal> {
    * Holds the run for the fault of one step. A replay would not find that fault again, so it replaces any
    * other reason.
    */
-  holdAt(hold: Hold): void {
+  holdAt(hold: HoldCause): void {
     if (this.ending?.kind !== 'held') this.end(hold);
     else if (this.ending.awaits !== 'a higher version') this.ending = hold;
   }
@@ -385,7 +385,7 @@ export class Execution extends Replay<Journal> {
       if (this.#waits.wantsMessages) await this.#inbox.read();
       return reachedMs;
     };
-    this.request(journal.insist(reads), (reachedMs) => {
+    this.request(journal.retryCall(reads), (reachedMs) => {
       journal.reachedMs = Math.max(journal.reachedMs, reachedMs);
       this.#waits.noteNews();
     });

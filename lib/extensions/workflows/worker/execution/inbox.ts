@@ -1,6 +1,6 @@
 import { isRetryable } from '../../../../client/retry.ts';
 import { pause } from '../../../../util/runtime.ts';
-import { PAUSE_MS } from '../../../../data/queues/client/insist.ts';
+import { PAUSE_MS } from '../../../../data/queues/client/retry-command.ts';
 import type { Entry } from '../../client/run-store.ts';
 import { byArrival, type Message } from '../../layout.ts';
 import type { Journal } from './journal.ts';

@@ -12,7 +12,7 @@ import { writeKeyOp } from '../../../../data/maps/client/map-codec.ts';
 import { MapOp, Maps } from '../../../../data/maps/operations.ts';
 import { withFault } from '../../../../client/whose-fault.ts';
 import { isOutage } from '../../../../client/outage.ts';
-import { hasCode, PAUSE_MS } from '../../../../data/queues/client/insist.ts';
+import { hasCode, PAUSE_MS } from '../../../../data/queues/client/retry-command.ts';
 import type { JobDetails } from '../../../../data/queues/client/job-types.ts';
 import type { Job } from '../../../../data/queues/client/job.ts';
 import { QueueOp, Queues } from '../../../../data/queues/operations.ts';
@@ -75,14 +75,14 @@ export class Journal extends StoredRun {
   }
 
   async load(): Promise<void> {
-    const [reachedMs, range] = await this.insist(() => this.#read());
+    const [reachedMs, range] = await this.retryCall(() => this.#read());
     this.reachedMs = reachedMs;
     this.fill(range);
   }
 
   protected override async readJob(): Promise<JobEvidence> {
     const { queueName: name, id, token } = this.job;
-    const details = await this.insist(() =>
+    const details = await this.retryCall(() =>
       call<JobDetails<RunJob>>(this.store.calls, Queues.inspect, { name, id }, undefined),
     );
     // A message that came after the take cannot have replaced this job.
@@ -124,7 +124,7 @@ export class Journal extends StoredRun {
 
   /** Commits changes, and retries until the cluster responds. The changes must be safe to apply twice. */
   commit<Result>(work: (edit: RunEdit, attempt: Attempt) => Result | Promise<Result>): Promise<Result> {
-    return this.insist(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
+    return this.retryCall(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
   }
 
   /** Like `commit`, for changes that depend on the head as it was loaded. */
@@ -173,7 +173,7 @@ export class Journal extends StoredRun {
     };
     // Without `APART_FROM_READS`, a step would wait whenever the program reads the workflow's runs through
     // the same client.
-    return this.insist(() => store.calls.write(APART_FROM_READS, decode, writeBody));
+    return this.retryCall(() => store.calls.write(APART_FROM_READS, decode, writeBody));
   }
 
   /**
@@ -182,7 +182,7 @@ export class Journal extends StoredRun {
    *
    * @throws RunLost
    */
-  async insist<Result>(send: () => Promise<Result>): Promise<Result> {
+  async retryCall<Result>(send: () => Promise<Result>): Promise<Result> {
     const { job } = this;
     for (let stalls = 0; ;) {
       try {

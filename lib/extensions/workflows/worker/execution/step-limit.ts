@@ -15,7 +15,7 @@ export async function stallOf(journal: Journal): Promise<number> {
   const { runtime } = journal.store.calls;
   const beganMs = runtime.now();
   try {
-    await journal.insist(() => journal.job.extend());
+    await journal.retryCall(() => journal.job.extend());
   } catch {
     return 0;
   }

@@ -103,7 +103,7 @@ export async function conclude(
     }
     case 'continued': {
       const { input } = ending;
-      if (journal.openChildren > 0) await journal.insist(() => cancelChildren(store, id, head));
+      if (journal.openChildren > 0) await journal.retryCall(() => cancelChildren(store, id, head));
       const { round = 0 } = head;
       const { version } = context.definition;
       return journal.changeHead((edit) => {

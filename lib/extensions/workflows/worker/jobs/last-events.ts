@@ -34,7 +34,7 @@ export async function endUnlessEventCame(
     } catch (error) {
       if (!(error instanceof RunLost) || tries === MAX_TRIES) throw error;
       const known = inbox.revision;
-      inbox = await journal.insist(() => store.range<Message>(keys.inbox));
+      inbox = await journal.retryCall(() => store.range<Message>(keys.inbox));
       if (!inbox.entries.some(({ revision }) => revision > known)) throw error;
     }
     const at = timeouts.findLastIndex((step) =>

@@ -13,7 +13,7 @@ import {
 import { collectDoneChildren, retryChild, unheardFailures } from '../execution/children.ts';
 import type { WorkerContext } from '../context.ts';
 import { Journal } from '../execution/journal.ts';
-import type { Hold } from '../replay/hold.ts';
+import type { HoldCause } from '../replay/hold.ts';
 import type { Adoption } from '../replay/stored-run.ts';
 import { nextPlace } from '../steps/empty-waits.ts';
 import { modeOf } from '../deployment/adoption.ts';
@@ -21,7 +21,7 @@ import { verdictOn } from '../deployment/verdict.ts';
 
 const RESET_AT_ONCE = 500;
 
-type Preparation = 'ready' | 'changed' | Hold;
+type Preparation = 'ready' | 'changed' | HoldCause;
 
 /** Makes the next of the changes that must come before the code runs. After one, the journal must be loaded again. */
 export async function prepare(context: WorkerContext, journal: Journal, head: Head): Promise<Preparation> {
@@ -43,7 +43,7 @@ async function adopt(context: WorkerContext, journal: Journal, head: Head): Prom
   if (journal.steps === 0) return false;
   let adoption: Adoption | undefined;
   if (modeOf(journal) !== 'declared') {
-    const verdict = await journal.insist(() => verdictOn(context, journal.id));
+    const verdict = await journal.retryCall(() => verdictOn(context, journal.id));
     if (verdict === undefined || verdict.hold !== undefined) return false;
     ({ adoption } = verdict);
     // The code is blocked at a step with `added: true`, after which it may still need an adoption.
@@ -59,7 +59,7 @@ async function clearRoundOf({ store }: WorkerContext, journal: Journal, place: s
   const { id, job, keys } = journal;
   const prefix = `${keys.steps}${parsePlace(place).round}/`;
   for (const each of [keys.markOf(prefix), prefix])
-    await journal.insist(() => clearInPieces(store, id, each, (edit) => edit.requireJob(job)));
+    await journal.retryCall(() => clearInPieces(store, id, each, (edit) => edit.requireJob(job)));
   return 'changed';
 }
 
@@ -77,7 +77,7 @@ async function prepareRetry(context: WorkerContext, journal: Journal, head: Head
 }
 
 async function prepareUndo({ store }: WorkerContext, journal: Journal, head: Head): Promise<'changed'> {
-  await journal.insist(() => cancelChildren(store, journal.id, head));
+  await journal.retryCall(() => cancelChildren(store, journal.id, head));
   await journal.commit((edit) => edit.deletePart(journal.keys.inbox + CANCEL_PLACE));
   return change(journal, head, { undoFrom: 1 + (await collectDoneChildren(journal)) });
 }
@@ -135,8 +135,8 @@ async function change(journal: Journal, head: Head, fields: Partial<Head>): Prom
   return 'changed';
 }
 
-async function findHold(context: WorkerContext, journal: Journal): Promise<Hold | undefined> {
-  return (await journal.insist(() => verdictOn(context, journal.id)))?.hold;
+async function findHold(context: WorkerContext, journal: Journal): Promise<HoldCause | undefined> {
+  return (await journal.retryCall(() => verdictOn(context, journal.id)))?.hold;
 }
 
 function isNamed(names: readonly string[], place: string, record: StepRecord): boolean {

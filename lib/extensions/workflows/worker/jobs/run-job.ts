@@ -3,7 +3,7 @@ import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import { call, unlessNotFound } from '../../../../client/part-calls.ts';
 import { pause } from '../../../../util/runtime.ts';
 import { UnrecoverableError } from '../../../../data/queues/client/failure.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import type { JobDetails, JobInfo } from '../../../../data/queues/client/job-types.ts';
 import type { Job } from '../../../../data/queues/client/job.ts';
 import { Queues } from '../../../../data/queues/operations.ts';
@@ -75,10 +75,13 @@ async function advanceRun(context: WorkerContext, journal: Journal): Promise<voi
       return bury(job, head);
     } else if (head?.state !== 'running') return job.ack();
     else if (journal.missing !== undefined) return stopLost(context, journal);
-    else if (isNewerRun(context.definition, head) && (await journal.insist(() => hasNewerWorkers(context))))
+    else if (
+      isNewerRun(context.definition, head) &&
+      (await journal.retryCall(() => hasNewerWorkers(context)))
+    )
       return job.giveBack(NEWER_CODE_MS);
     else if (isTooOldFor(context.definition, head)) {
-      const found = (await journal.insist(() => verdictOn(context, id)))?.hold;
+      const found = (await journal.retryCall(() => verdictOn(context, id)))?.hold;
       return conclude(context, journal, found ?? rollbackHold(context.definition, head, undefined));
     } else if (endsRollback(context.definition, head))
       await journal.changeHead((edit) =>
@@ -99,7 +102,7 @@ async function advanceRun(context: WorkerContext, journal: Journal): Promise<voi
 async function execute(context: WorkerContext, journal: Journal): Promise<Ending> {
   const { definition } = context;
   const execution = new Execution(context, journal, async () => {
-    const verdict = await journal.insist(() => verdictOn(context, journal.id));
+    const verdict = await journal.retryCall(() => verdictOn(context, journal.id));
     return verdict?.added ?? new Set();
   });
   execution.run(() => callCode(execution, execution));
@@ -128,7 +131,7 @@ async function hasLostItsJob(journal: Journal, { failedJob: id }: Head): Promise
   const { calls, name } = journal.store;
   const read = (): Promise<unknown> =>
     call<JobInfo>(calls, Queues.job, { name, id }, undefined).catch(unlessNotFound);
-  return (await journal.insist(read)) === undefined;
+  return (await journal.retryCall(read)) === undefined;
 }
 
 /**

@@ -4,7 +4,7 @@ import { sendChecked } from '../../../../util/standard-schema.ts';
 import type { Definition } from '../../client/definition.ts';
 import type { Message } from '../../layout.ts';
 import { checkSize, MAX_JOURNAL_BYTES, MAX_RUN_STEPS, MAX_VALUE_BYTES } from '../../limits.ts';
-import type { Hold } from './hold.ts';
+import type { HoldCause } from './hold.ts';
 import type { Step } from '../steps/step.ts';
 
 /** Why an execution is over. */
@@ -13,7 +13,7 @@ export type Ending =
   | { readonly kind: 'done'; readonly result: unknown; readonly timeouts?: readonly Step[] }
   /** It was cancelled, and has undone its steps. */
   | { readonly kind: 'undone' }
-  | Hold
+  | HoldCause
   | {
       readonly kind: 'failed';
       readonly error: unknown;

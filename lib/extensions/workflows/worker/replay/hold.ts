@@ -5,7 +5,7 @@ import { type Held, parsePlace } from '../../layout.ts';
 import { describePlace } from './course.ts';
 
 /** Why a run must not continue with the code that a worker has. */
-export interface Hold {
+export interface HoldCause {
   readonly kind: 'held';
   readonly reason: string;
   /** If the code differs from the journal: `reason` without its advice, which assumes that the code is the newer of the two. */
@@ -54,12 +54,12 @@ function isPlainBug(error: unknown): boolean {
   return cause === undefined || BUG_CODES.includes(cause?.code);
 }
 
-function differing(difference: string, advice: string): Pick<Hold, 'kind' | 'reason' | 'difference'> {
+function differing(difference: string, advice: string): Pick<HoldCause, 'kind' | 'reason' | 'difference'> {
   return { kind: 'held', reason: `${difference}. ${advice}`, difference };
 }
 
 /** `action`: what the code does instead of reaching the first of the `missed` places. */
-export function divergence(action: string, missed: readonly string[]): Hold {
+export function divergence(action: string, missed: readonly string[]): HoldCause {
   const hold = differing(
     `the journal has ${describePlace(missed[0]!)}, but the code skips it and ${action}`,
     'Roll the code back, or declare the change: raise version and keep the old path for old runs, use formerly for a renamed ' +
@@ -72,7 +72,7 @@ export function divergence(action: string, missed: readonly string[]): Hold {
  * `next`: a place that the run had reached, and the code has not. `last`: the place of the last result that
  * the code has received.
  */
-export function thrownBy(error: unknown, next: string | undefined, last: string | undefined): Hold {
+export function thrownBy(error: unknown, next: string | undefined, last: string | undefined): HoldCause {
   const place = next ?? last;
   const where =
     place === undefined
@@ -92,21 +92,21 @@ export function describeUndeclared(places: readonly string[]): string {
   return undeclared(places).reason;
 }
 
-function undeclared(places: readonly string[]): Hold {
+function undeclared(places: readonly string[]): HoldCause {
   return differing(
     `the code adds ${describePlaces(places)} at a point that the run has already passed`,
     HOW_TO_DECLARE,
   );
 }
 
-export function undeclaredAdditions(places: readonly string[]): Hold {
+export function undeclaredAdditions(places: readonly string[]): HoldCause {
   const hold = undeclared(places);
   const reason = `${hold.reason}. If nothing was added, look for a missing await`;
   return { ...hold, reason, step: parsePlace(places[0]!).name };
 }
 
 /** The hold has no `missed` places, so `resume` does not release it. */
-export function hidesUndoing(step: string): Hold {
+export function hidesUndoing(step: string): HoldCause {
   const hold = differing(
     `the run is cancelled, so its code stops at the new step ${JSON.stringify(step)}, and would miss any onCancel after that step`,
     'Roll the code back, or raise version and keep the old path for old runs. To end the run without undoing anything, cancel it with force',
@@ -114,7 +114,7 @@ export function hidesUndoing(step: string): Hold {
   return { ...hold, step };
 }
 
-export function changedWait(place: string): Hold {
+export function changedWait(place: string): HoldCause {
   const hold = differing(
     `the code changes the events of ${describePlace(place)}, or adds or removes its timeout, while the run is waiting there`,
     HOW_TO_DECLARE,
@@ -122,7 +122,7 @@ export function changedWait(place: string): Hold {
   return { ...hold, step: parsePlace(place).name };
 }
 
-export function reordered(place: string, follower: string): Hold {
+export function reordered(place: string, follower: string): HoldCause {
   const hold = differing(
     `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them in the opposite order`,
     'Roll the code back, or raise version and keep the old order for old runs',
@@ -130,7 +130,7 @@ export function reordered(place: string, follower: string): Hold {
   return { ...hold, step: parsePlace(place).name, missed: [place] };
 }
 
-export function unawaited(place: string): Hold {
+export function unawaited(place: string): HoldCause {
   const reason = `the code has ended without awaiting ${describePlace(place)}: await it, and use run.map instead of forEach`;
   return { kind: 'held', reason, step: parsePlace(place).name };
 }
@@ -140,9 +140,9 @@ export function faultyStep(
   place: string,
   what: string,
   error: unknown,
-  awaits: NonNullable<Hold['awaits']>,
+  awaits: NonNullable<HoldCause['awaits']>,
   hasRunsLeft = true,
-): Hold {
+): HoldCause {
   const next = hasRunsLeft
     ? 'The step is retried by'
     : 'The step has used up its maxRuns, so it will fail when the run is picked up by';

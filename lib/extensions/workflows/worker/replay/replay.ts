@@ -14,7 +14,7 @@ import {
   changedWait,
   divergence,
   hidesUndoing,
-  type Hold,
+  type HoldCause,
   isIntended,
   reordered,
   thrownBy,
@@ -207,7 +207,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return events === undefined ? promise : (this.#unread.watch(step, promise) as Promise<Result>);
   }
 
-  #checkOrder(place: string, record: StepRecord | undefined): Hold | undefined {
+  #checkOrder(place: string, record: StepRecord | undefined): HoldCause | undefined {
     if (record === undefined || record.winner !== undefined) return undefined;
     const follower = this.course.followerOf(record);
     return follower === undefined ? undefined : reordered(place, follower);
@@ -326,7 +326,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   }
 
   /** Returns the hold for an error of the code; undefined if the error needs no hold. */
-  holdFor(error: unknown): Hold | undefined {
+  holdFor(error: unknown): HoldCause | undefined {
     const { course } = this;
     const isEarly = !course.isComplete;
     if (isOutage(error) || (!isEarly && isIntended(error))) return undefined;
@@ -358,7 +358,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   }
 
   /** Returns the hold that says where the code diverges from the journal. */
-  protected divergenceAt(deferred: readonly Deferred[]): Hold {
+  protected divergenceAt(deferred: readonly Deferred[]): HoldCause {
     const fresh = deferred.filter((one) => one.step.record === undefined);
     const { step } = fresh.find(({ call }) => call.added !== true) ?? fresh[0] ?? deferred[0]!;
     return divergence(`continues with ${describePlace(step.place)}`, this.course.missed);

@@ -1,6 +1,6 @@
 import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { QueryOptions } from '../../../../client/options.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import type { Entry, Page, RunStore } from '../../client/run-store.ts';
 import { isUntaken, jobsOfRun, onlyJob } from '../../client/untaken-job.ts';
 import {

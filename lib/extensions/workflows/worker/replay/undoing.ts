@@ -1,6 +1,6 @@
 import { parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
 import { describePlace, hasEffect } from './course.ts';
-import type { Hold } from './hold.ts';
+import type { HoldCause } from './hold.ts';
 
 /**
  * The replay of a cancelled run. Its code gets the results that it had at the cancellation, and stays at the steps that had
@@ -46,7 +46,7 @@ export class Undoing {
   }
 
   /** Returns a hold if this step of a handler might undo something twice, or be skipped by mistake. */
-  doubt(place: string, record: StepRecord | undefined): Hold | undefined {
+  doubt(place: string, record: StepRecord | undefined): HoldCause | undefined {
     if (!this.hasBegun || this.#isResumed || !hasEffect(place)) return undefined;
     const [answer] = this.#afterFailure;
     let why: string;

@@ -14,7 +14,7 @@ import {
   type Listed,
   listPrefix,
   LISTS,
-  MEND_KEY,
+  REPAIR_KEY,
   REMOVING,
   RUN_STATES,
   TAKEN,
@@ -49,15 +49,15 @@ export function watchJobs(context: WorkerContext): () => void {
   const { runtime } = store.calls;
   let countAtMs = 0;
   const checkNext = patrol(context);
-  const mend = { name: upkeepName(store.workflow), value: { task: 'mend' }, key: MEND_KEY };
+  const repairJob = { name: upkeepName(store.workflow), value: { task: 'mend' }, key: REPAIR_KEY };
   return repeatedly(context, async (isOver) => {
-    await mendIfAsked(store);
+    await repairIfAsked(store);
     while (await planRemovals(store)) if (isOver()) return;
     // A lost page usually holds several runs, so one lost head starts a check of all runs.
-    if (await checkNext(isOver)) await call(store.calls, Queues.push, mend, undefined);
+    if (await checkNext(isOver)) await call(store.calls, Queues.push, repairJob, undefined);
     if (isOver() || runtime.now() < countAtMs) return;
     const { runs, lacksJobs } = await compare(store);
-    if (lacksJobs) await call(store.calls, Queues.push, mend, undefined);
+    if (lacksJobs) await call(store.calls, Queues.push, repairJob, undefined);
     countAtMs = runtime.now() + runs * MS_PER_RUN;
   });
 }
@@ -66,7 +66,7 @@ export function watchJobs(context: WorkerContext): () => void {
  * Starts a repair if `Deployed.lacksJobs` is set. While many runs start and end, the counts may not reveal a
  * single missing job.
  */
-async function mendIfAsked(store: RunStore): Promise<void> {
+async function repairIfAsked(store: RunStore): Promise<void> {
   const { entries } = await store.page<Deployed>(CODE_KEY, undefined, 1, LOCAL);
   if (entries[0]?.value.lacksJobs !== true) return;
   await store.commit(async (attempt) => {
@@ -75,7 +75,7 @@ async function mendIfAsked(store: RunStore): Promise<void> {
     if (deployed?.lacksJobs !== true) return;
     map.put(CODE_KEY, { ...deployed, lacksJobs: undefined });
     const upkeep = new QueueInTransaction<UpkeepJob>(attempt, upkeepName(store.workflow));
-    upkeep.push({ task: 'mend' }, { key: MEND_KEY, debounce: true });
+    upkeep.push({ task: 'mend' }, { key: REPAIR_KEY, debounce: true });
   });
 }
 
@@ -127,7 +127,7 @@ function openJobs(status: QueueStatus | undefined): number {
  * Checks one page of the run lists or, once those are done, of the taken IDs, and pushes each listed run's
  * job. A push without `debounce` does nothing for a run that still has its job.
  */
-export async function mendRuns(context: WorkerContext, job: Job, after: string | undefined): Promise<void> {
+export async function repairRuns(context: WorkerContext, job: Job, after: string | undefined): Promise<void> {
   const { store } = context;
   const isOfIds = after?.startsWith(TAKEN) === true;
   const { entries, more } = await store.page<Listed>(isOfIds ? TAKEN : LISTS, after, AT_ONCE);
@@ -154,7 +154,7 @@ export async function mendRuns(context: WorkerContext, job: Job, after: string |
     if (more)
       upkeep.push(
         { task: 'mend', after: entries.at(-1)!.key },
-        { key: isOfIds ? TAKEN : MEND_KEY, delayMs: 250 },
+        { key: isOfIds ? TAKEN : REPAIR_KEY, delayMs: 250 },
       );
     else if (!isOfIds) upkeep.push({ task: 'mend', after: TAKEN }, { key: TAKEN, debounce: true });
   });

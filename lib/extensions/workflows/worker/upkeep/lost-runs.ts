@@ -1,5 +1,5 @@
 import type { QueryOptions } from '../../../../client/options.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { failedJobOf } from '../../client/remains.ts';
 import { openChildren } from '../../client/run-changes.ts';
 import { isChildOf, listedOf } from '../../client/run-edit.ts';

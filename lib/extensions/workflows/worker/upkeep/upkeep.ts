@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { typed } from '../../../../util/schema-types.ts';
 import { isOutage } from '../../../../client/outage.ts';
-import { hasCode } from '../../../../data/queues/client/insist.ts';
+import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { JobQueue } from '../../../../data/queues/client/job-queue.ts';
 import type { Job } from '../../../../data/queues/client/job.ts';
 import type { OnFailed } from '../../../../data/queues/client/worker/failed-jobs.ts';
@@ -25,10 +25,10 @@ import type { RunInfo } from '../../types.ts';
 import type { WorkerContext } from '../context.ts';
 import { reportHold, withHold } from '../deployment/holding.ts';
 import { RunLost } from '../execution/journal.ts';
-import { mendRuns } from './lost-jobs.ts';
+import { repairRuns } from './lost-jobs.ts';
 import { relist } from './lost-runs.ts';
 import { postpone } from '../jobs/postpone.ts';
-import type { Hold } from '../replay/hold.ts';
+import type { HoldCause } from '../replay/hold.ts';
 import { rejoinChildren } from './restored-parents.ts';
 import { wakeRuns } from '../deployment/wake-runs.ts';
 
@@ -43,7 +43,7 @@ const KEPT_CHILD_MS = 86_400_000;
 export async function handleUpkeep(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
   if (typeof (job.value as Partial<UpkeepJob> | null)?.task !== 'string') return;
   try {
-    await carryOut(context, job);
+    await execute(context, job);
   } catch (error) {
     // The run has changed meanwhile, as by a retry. If the job is still wanted, it will see that.
     if (hasCode(error, 'CONFLICT', 'NOT_FOUND')) throw new RunLost(error);
@@ -63,7 +63,7 @@ export function reviveUpkeep({ store }: WorkerContext): OnFailed<UpkeepJob> {
     });
 }
 
-async function carryOut(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
+async function execute(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
   const { value } = job;
   switch (value.task) {
     case 'start':
@@ -71,7 +71,7 @@ async function carryOut(context: WorkerContext, job: Job<UpkeepJob>): Promise<vo
     case 'wake':
       return wakeRuns(context, job, value.after);
     case 'mend':
-      return mendRuns(context, job, value.after);
+      return repairRuns(context, job, value.after);
     case 'check':
       return relist(context, value.run);
     case 'report':
@@ -187,7 +187,7 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
     const id = (value as Partial<RunJob> | null)?.run;
     if (typeof id !== 'string') return;
     const message = cut(`no worker could execute the run: ${reason}`, 1300);
-    const hold: Hold = {
+    const hold: HoldCause = {
       kind: 'held',
       reason: `${message}. The run is retried by a higher version, or after resume`,
       awaits: 'a higher version',

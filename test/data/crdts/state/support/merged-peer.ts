@@ -22,7 +22,7 @@ export class MergedPeer {
     this.data = this.#fresh();
   }
 
-  /** Carries out a command, and returns its status, its answer and the change. */
+  /** Executes a command, and returns its status, its answer and the change. */
   try(...command: unknown[]): { status: number; value: unknown; change: Uint8Array } {
     const bytes = encodeValue(command);
     const answer = new ByteWriter();
@@ -33,7 +33,7 @@ export class MergedPeer {
     return { status, value: decodeValue(answer.buffer, 0, answer.position), change };
   }
 
-  /** Carries out commands that arrive together, and returns what they change. */
+  /** Executes commands that arrive together, and returns what they change. */
   turn(commands: readonly (readonly unknown[])[]): Uint8Array {
     const changes = new ByteWriter();
     for (const command of commands) {
@@ -59,7 +59,7 @@ export class MergedPeer {
     return decodeValue(answer.buffer, 0, answer.position);
   }
 
-  /** Takes in records of another node. Returns the question that follows. */
+  /** Takes in records of another node. Returns the request that follows. */
   receive(records: Uint8Array): Uint8Array | null {
     const { changed, next } = this.data.receive(records);
     if (changed) this.journal.push(copyOf(records));
@@ -122,19 +122,23 @@ async function* stream(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array
 
 /** `to` asks `from` until it lacks nothing. Returns the number of answers. */
 export function pull(to: MergedPeer, from: MergedPeer, maxBytes: number = 64 * 1024): number {
-  let question: Uint8Array | null = to.data.question();
+  let request: Uint8Array | null = to.data.syncRequest();
   for (let answers = 0; ; answers++) {
-    const answer: Uint8Array | null = question === null ? null : from.data.answer(question, maxBytes);
+    const answer: Uint8Array | null = request === null ? null : from.data.answer(request, maxBytes);
     if (answer === null) return answers;
     if (answers > 2000) throw new Error('The answers do not end.');
-    question = to.receive(answer);
+    request = to.receive(answer);
   }
 }
 
 /** All ask all, until nobody lacks anything. */
 export function meet(peers: readonly MergedPeer[], maxBytes?: number): void {
   const pairs = peers.flatMap((to) => peers.filter((from) => from !== to).map((from) => ({ to, from })));
-  for (let rounds = 0; pairs.some(({ to, from }) => from.data.compare(to.data.question()).lacks); rounds++) {
+  for (
+    let rounds = 0;
+    pairs.some(({ to, from }) => from.data.compare(to.data.syncRequest()).lacks);
+    rounds++
+  ) {
     if (rounds > 40) throw new Error('The nodes do not come to rest.');
     for (const { to, from } of pairs) pull(to, from, maxBytes);
   }

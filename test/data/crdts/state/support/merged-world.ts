@@ -17,7 +17,7 @@ export class World {
   /** What each node has changed since it started. */
   readonly #made = new Map<MergedPeer, Uint8Array[]>();
   readonly #decisions: Uint8Array[] = [];
-  readonly #questions = new Map<MergedPeer, Uint8Array>();
+  readonly #requests = new Map<MergedPeer, Uint8Array>();
   #copy: Pick<MergedPeer, 'snapshot' | 'journal'> | null = null;
 
   constructor(recentBytes: number) {
@@ -41,7 +41,7 @@ export class World {
     if (this.#sent.length === 0) return;
     const records = picks.map((pick) => this.#sent[pick % this.#sent.length]!);
     const next = this.peers[node]!.receive(Buffer.concat(records));
-    if (next !== null) this.#questions.set(this.peers[node]!, next);
+    if (next !== null) this.#requests.set(this.peers[node]!, next);
   }
 
   /** The next change of another node arrives that is new here. */
@@ -54,16 +54,16 @@ export class World {
     }
   }
 
-  /** Some questions and their answers, so that comparisons stop anywhere. */
+  /** Some requests and their answers, so that comparisons stop anywhere. */
   ask(node: number, other: number, maxBytes: number, count: number): void {
     const peer = this.peers[node]!;
     if (node === other) return;
     for (; count > 0; count--) {
-      const question = this.#questions.get(peer) ?? peer.data.question();
-      const answer = this.peers[other]!.data.answer(question, maxBytes);
+      const request = this.#requests.get(peer) ?? peer.data.syncRequest();
+      const answer = this.peers[other]!.data.answer(request, maxBytes);
       const next = answer === null ? null : peer.receive(answer);
-      if (next === null) this.#questions.delete(peer);
-      else this.#questions.set(peer, next);
+      if (next === null) this.#requests.delete(peer);
+      else this.#requests.set(peer, next);
     }
   }
 
@@ -78,7 +78,7 @@ export class World {
     if (data.lastDecision < this.#decisions.length) return;
     const census = new Census(data);
     const members = this.peers.map(({ id }) => id);
-    for (const peer of this.peers) census.heard(peer.id, peer.data.question());
+    for (const peer of this.peers) census.heard(peer.id, peer.data.syncRequest());
     const due = census.due(members);
     this.#decisions.push(...due);
     // What all have is not sent again.
@@ -127,7 +127,7 @@ export class World {
   }
 
   #forget(peer: MergedPeer): void {
-    this.#questions.delete(peer);
+    this.#requests.delete(peer);
     this.#made.delete(peer);
   }
 
@@ -214,7 +214,7 @@ export async function tell([steps, recentBytes]: readonly [readonly Step[], numb
     const found = JSON.stringify(content);
     if (found !== expected) throw new Error(`node ${id} has ${found}, not ${expected}`);
     if (String(data.hash) !== String(first!.data.hash)) throw new Error('the hashes differ');
-    const { lacks, leads, differs } = first!.data.compare(data.question());
+    const { lacks, leads, differs } = first!.data.compare(data.syncRequest());
     if (lacks || leads || differs) throw new Error('everything has arrived, and the nodes see a difference');
   }
 }

@@ -48,7 +48,7 @@ t.test('equal values that meet one transient error each do not use up the return
   t.strictSame([runs, await contents()], [40, { s: [] }]);
 });
 
-t.test('after tx.ack, a throw is reported but brings nothing back', async (t) => {
+t.test('after tx.ack, a throw is reported but restores nothing', async (t) => {
   const { cluster, client, contents } = await start(['returns', 'throws', 'transient']);
   const errors: unknown[] = [];
   const before = warnings.length;

@@ -24,7 +24,7 @@ export interface Found extends Record<(typeof OWN_MAPS)[number] | 'claimed', Ids
  * Removes all references to lost jobs of the cursor's queue, and rebuilds the lost index entries of its
  * remaining jobs.
  */
-export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
+export function repairJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   const { tables } = jobs;
   const { key } = job;
   const { queue } = key;
@@ -71,7 +71,7 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
 
   const isNamed = (id: number, { page, keyAt }: KeyedEntry): boolean =>
     page.getUint8(keyAt + QUEUE_BYTES) === 0 ? isOpen(id) : schedules.has(id);
-  mendNames(jobs, job, prune(tables.keys, queue, isNamed, idIn), schedules);
+  repairNames(jobs, job, prune(tables.keys, queue, isNamed, idIn), schedules);
   prune(tables.runs, queue, (id) => schedules.has(id));
   prune(tables.formerNames, queue, (id) => records.has(id));
   prune(tables.retryable, queue, (id) => records.has(id));
@@ -83,7 +83,7 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
     }
   prune(tables.unreported, queue, (id) => failed.has(id));
   const claimed = prune(tables.claimed, queue, (id) => failed.has(id));
-  const paired = mendPairs(jobs, job, own);
+  const paired = repairPairs(jobs, job, own);
 
   const stranded: number[] = [];
   const lacksHolders = OWN_MAPS.some((name) => loss.touches(tables[name], queue));
@@ -128,7 +128,7 @@ function makePlain({ tables: { ranked, waiting } }: JobStore, { key: { bytes } }
  * Restores the index entries of keyed jobs and schedules that are not among the `named`. Their bodies begin
  * with the key or name.
  */
-function mendNames(jobs: JobStore, { key }: JobCursor, named: Ids, schedules: Ids): void {
+function repairNames(jobs: JobStore, { key }: JobCursor, named: Ids, schedules: Ids): void {
   const { tables } = jobs;
   for (const map of [tables.waiting, tables.ranked, tables.delayed, tables.taken, tables.schedules])
     for (const entry of entriesOf(map, key.queue)) {
@@ -146,7 +146,7 @@ function mendNames(jobs: JobStore, { key }: JobCursor, named: Ids, schedules: Id
  * Dissolves each pair of a taken job and its successor that has lost a job, and restores the lost links of
  * the others. Returns the jobs of the remaining pairs.
  */
-function mendPairs(
+function repairPairs(
   { successors }: JobStore,
   { key }: JobCursor,
   { delayed, taken }: Record<'delayed' | 'taken', Ids>,

@@ -9,16 +9,16 @@ import { Head, QueueHead, Stat } from '../queue-head.ts';
 import type { Schedules } from '../schedules/schedules.ts';
 import type { JobMoves } from '../job-moves.ts';
 import { keyOf, Loss, prefixOf } from './loss.ts';
-import { evict, mendJobs } from './mend-jobs.ts';
-import { mendGroups } from './mend-groups.ts';
-import { mendTimers, timersOf } from './mend-timers.ts';
+import { evict, repairJobs } from './repair-jobs.ts';
+import { repairGroups } from './repair-groups.ts';
+import { repairTimers, timersOf } from './repair-timers.ts';
 
 /**
  * Discards lost keys, and makes the remaining data consistent again. A job is removed only if its own entry
  * is among the keys: counts, timers and indexes are derived from the jobs, and are rebuilt. A queue that has
  * lost settings is paused, because it would otherwise run without its limits.
  */
-export function discardAndMend(
+export function discardAndRepair(
   jobs: JobStore,
   { moves, schedules }: { readonly moves: JobMoves; readonly schedules: Schedules },
   lost: readonly LostRange[],
@@ -27,7 +27,7 @@ export function discardAndMend(
   const ranges = lost.filter((range) => !emptyNotes(jobs, range));
   store.discard(ranges);
   const loss = new Loss(store.maps, ranges);
-  mendList(jobs, loss);
+  repairList(jobs, loss);
   const isHit = (queue: number): boolean =>
     loss.maps.some((map) => map !== tables.takes && (!jobs.isByQueue(map) || loss.touches(map, queue)));
   const queues = [...numbersIn(tables.names)].filter(isHit);
@@ -36,9 +36,9 @@ export function discardAndMend(
   for (const queue of queues) {
     job.key.queue = queue;
     evict(jobs, job);
-    const found = mendJobs(jobs, job, loss);
-    const rates = mendTimers(jobs, job, schedules, found, timers.get(queue)!);
-    const isWhole = mendGroups(jobs, job, found, rates);
+    const found = repairJobs(jobs, job, loss);
+    const rates = repairTimers(jobs, job, schedules, found, timers.get(queue)!);
+    const isWhole = repairGroups(jobs, job, found, rates);
     const lacksMaxRuns = loss.touches(tables.queueRuns, queue) || loss.touches(tables.jobRuns, queue);
     if (!isWhole || lacksMaxRuns || (job.queue.hasRules && loss.touches(tables.pausedGroups, queue)))
       job.queue.setStat(Stat.isPaused, 1);
@@ -68,7 +68,7 @@ function emptyNotes({ extras, store }: JobStore, { owner, key, before }: LostRan
  * number back to the name, so each map can be rebuilt from the other. Jobs whose queue is lost from both are
  * kept in a queue named `lost-NUMBER`.
  */
-function mendList(jobs: JobStore, loss: Loss): void {
+function repairList(jobs: JobStore, loss: Loss): void {
   const { queues, names, dropped } = jobs;
   const head = new QueueHead();
   for (const cursor = queues.cursor(); cursor.next();) {

@@ -3,7 +3,7 @@ import { Status } from '../../../../../protocol/constants.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { isLongValue } from '../../../../bytes/keyed/page.ts';
 import { writeNil } from '../../../../bytes/msgpack-in-place.ts';
-import { type BadPage, isGoneForGood, tryReading } from '../../../../bytes/paging/bad-pages.ts';
+import { type BadPage, isPermanentlyLost, tryReading } from '../../../../bytes/paging/bad-pages.ts';
 import type { MachineContext } from '../../../../machine/state-machine.ts';
 import { cleared, type JobCursor } from '../job-cursor.ts';
 import { JOB_AT, KEY_END, type NameIndex } from '../job-key.ts';
@@ -38,7 +38,7 @@ export class LostBodies {
     const body = cleared(job.body);
     // A failed job's body cannot be skipped while another replica may still read it: the length of its reason
     // decides how many notices fit into an answer, so the replicas would diverge.
-    if (job.state === State.failed && !isGoneForGood(this.#page))
+    if (job.state === State.failed && !isPermanentlyLost(this.#page))
       return (job.hasBody = map.get(body, job.key.bytes, JOB_AT, KEY_END));
     if (job.isKeyed) {
       const key = this.#keys.nameOf(job.key);
@@ -71,7 +71,7 @@ export class LostBodies {
 
   /** Whether the blank body of the last `read` may replace the stored one. */
   isGone(job: JobCursor): boolean {
-    return isGoneForGood(this.#page!) && isLongValue(KEY_END, 0, job.body.position - job.valueAt);
+    return isPermanentlyLost(this.#page!) && isLongValue(KEY_END, 0, job.body.position - job.valueAt);
   }
 
   /**

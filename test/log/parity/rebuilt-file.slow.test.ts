@@ -150,7 +150,7 @@ t.test('without space for parity, a snapshot counts, and that of its predecessor
   t.ok(content.equals(Buffer.concat([...contentOfFile(stored.disk, stored.path)])));
 });
 
-t.test('parity that an earlier version has left brings no predecessor back', async (t) => {
+t.test('parity that an earlier version has left restores no predecessor', async (t) => {
   const stored = new Stored(5000);
   const { disk, path, parity } = stored;
   disk.mkdir('/d');

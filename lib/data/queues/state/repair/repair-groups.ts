@@ -8,16 +8,16 @@ import type { JobStore } from '../job-store.ts';
 import { Head, State } from '../queue-head.ts';
 import { Timer } from '../queue-timers.ts';
 import { entriesOf, idIn, idOf, Ids, keyOf, prune, QUEUE_BYTES } from './loss.ts';
-import type { Found } from './mend-jobs.ts';
+import type { Found } from './repair-jobs.ts';
 
 type Counts = Record<'waiting' | 'taken' | 'jobs', number>;
 
 /**
  * Recounts the jobs of each group of the cursor's queue, and rebuilds the order in which the groups take
- * turns. `rates` is the result of `mendTimers`. Returns false if limits of the queue or of a group may be
+ * turns. `rates` is the result of `repairTimers`. Returns false if limits of the queue or of a group may be
  * lost.
  */
-export function mendGroups(
+export function repairGroups(
   jobs: JobStore,
   job: JobCursor,
   found: Found,

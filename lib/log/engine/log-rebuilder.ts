@@ -5,7 +5,7 @@ import { endToReport, laterOf } from '../../core/recovery/log-ends.ts';
 import type { EntryId } from '../../core/types.ts';
 import { isDiskFull } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import type { LogHelp, MendingProgress, Recovery } from '../log-store.ts';
+import type { LogHelp, RebuildProgress, Recovery } from '../log-store.ts';
 import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
 import { isLossOfVotes } from '../recovery/vote-file.ts';
 import { copyOfOffer } from '../repair/entry-copies.ts';
@@ -21,7 +21,7 @@ import type { EngineOptions, LogEngine } from './log-engine.ts';
  */
 const MAX_FETCHED_BYTES = 256 << 20;
 
-export interface MenderDeps extends Pick<EngineOptions, 'owner' | 'random'> {
+export interface RebuilderDeps extends Pick<EngineOptions, 'owner' | 'random'> {
   readonly disk: Disk;
   readonly directory: string;
   readonly engine: LogEngine;
@@ -32,8 +32,8 @@ export interface MenderDeps extends Pick<EngineOptions, 'owner' | 'random'> {
 }
 
 /** Completes a damaged log with the copies of other nodes, and supplies copies to them. */
-export class LogMender {
-  readonly #deps: MenderDeps;
+export class LogRebuilder {
+  readonly #deps: RebuilderDeps;
   #remains: LogRemains | null;
   #assembly: LogAssembly | null = null;
   /** The entry from which `#assembly` goes back. */
@@ -42,7 +42,7 @@ export class LogMender {
   #refusal: string | null = null;
 
   /** `remains` is null if the log is whole. */
-  constructor(deps: MenderDeps, remains: LogRemains | null) {
+  constructor(deps: RebuilderDeps, remains: LogRemains | null) {
     this.#deps = deps;
     this.#remains = remains;
   }
@@ -68,7 +68,7 @@ export class LogMender {
   }
 
   /** Adds `help` to what is known, and replaces the log if that completes it. An error leaves the log unusable. */
-  mend({ from = 0, copies = [], end, lastResortFrom = Infinity }: LogHelp): MendingProgress {
+  rebuild({ from = 0, copies = [], end, lastResortFrom = Infinity }: LogHelp): RebuildProgress {
     const { base, engine } = this.#deps;
     const remains = this.#remains;
     const progress = {
@@ -95,7 +95,7 @@ export class LogMender {
     return wanted === null ? this.#replaceLog(remains, this.#assembly, progress) : { ...progress, wanted };
   }
 
-  #replaceLog(remains: LogRemains, assembly: LogAssembly, progress: MendingProgress): MendingProgress {
+  #replaceLog(remains: LogRemains, assembly: LogAssembly, progress: RebuildProgress): RebuildProgress {
     const { disk, directory, engine, owner, random = randomFillSync, describe } = this.#deps;
     const { prev, entries } = assembly.finish();
     const nonce = new Uint8Array(8);
@@ -125,7 +125,7 @@ export class LogMender {
     return { ...progress, recovery: describe(recovered), guessed, entries: restored.length, bytes };
   }
 
-  #refuse(progress: MendingProgress, refusal: string): MendingProgress {
+  #refuse(progress: RebuildProgress, refusal: string): RebuildProgress {
     this.#refusal = refusal;
     return { ...progress, refusal };
   }

@@ -32,7 +32,7 @@ const Flag = {
  * @param continues whether the sync request asks for the next slice of `comparison`, which is null if none is
  * in progress
  */
-export function writeQuestion(
+export function writeSyncRequest(
   { replica, replicas, decisions, store }: MergeState,
   comparison: ComparisonProgress | null,
   continues: boolean,
@@ -56,12 +56,12 @@ export function writeQuestion(
 }
 
 /** Whether the node that asks has never seen a change or a decision. */
-export function hasSeenNothing(question: Uint8Array): boolean {
-  return isEmptyVector(question, VECTOR_AT);
+export function hasSeenNothing(request: Uint8Array): boolean {
+  return isEmptyVector(request, VECTOR_AT);
 }
 
 /** A decoded sync request. */
-export class Question {
+export class SyncRequest {
   /** The replica that the node writes as. */
   readonly replica: Uint8Array;
   readonly vector: VersionVector;

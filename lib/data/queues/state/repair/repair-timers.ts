@@ -7,7 +7,7 @@ import { Policy } from '../queue-policies.ts';
 import { kindOfRuleTimer, Timer } from '../queue-timers.ts';
 import type { Schedules } from '../schedules/schedules.ts';
 import { Ids, prune } from './loss.ts';
-import type { Found } from './mend-jobs.ts';
+import type { Found } from './repair-jobs.ts';
 
 /** The timers of one queue, as two lists of the same length. */
 interface Timers {
@@ -35,7 +35,7 @@ export function timersOf(jobs: JobStore, queues: readonly number[]): Map<number,
  * Gives each job of the cursor's queue the timer that it needs, and deletes the timers of lost jobs. Returns
  * how many attempts count towards each rate limit, by timer ID.
  */
-export function mendTimers(
+export function repairTimers(
   jobs: JobStore,
   job: JobCursor,
   schedules: Schedules,

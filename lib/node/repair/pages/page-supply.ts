@@ -71,14 +71,14 @@ export class PageSupply {
     for (const [peer, { untilMs }] of this.#holds) if (now >= untilMs) this.release(peer);
   }
 
-  handle(peer: NodeId, question: RepairQuestion): void {
+  handle(peer: NodeId, query: RepairQuestion): void {
     const { applier, transport, wake } = this.#deps;
-    let state = this.#prepare(peer, question);
-    const pieces = state === 'ready' ? this.#copy(question) : [];
+    let state = this.#prepare(peer, query);
+    const pieces = state === 'ready' ? this.#copy(query) : [];
     if (state === 'ready' && pieces.length === 0) state = 'later';
     transport.send(peer, Lane.data, [
       encodeRepairAnswer({
-        token: question.token,
+        token: query.token,
         state,
         index: applier.applied,
         pieces,

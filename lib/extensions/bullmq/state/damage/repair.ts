@@ -20,19 +20,19 @@ export type InStore = (step: (store: Store) => void) => void;
 
 const HASHED = '\0#';
 
-export function mend(tables: Tables, loss: CollectionLoss, inStore: InStore): void {
-  mendLeases(tables, inStore);
+export function repair(tables: Tables, loss: CollectionLoss, inStore: InStore): void {
+  repairLeases(tables, inStore);
   const lacks = (...names: (keyof Tables)[]): boolean => names.some((name) => loss.names.has(name));
   if (!lacks('queues', 'settings', 'jobs', 'contents', 'lists', 'children', 'schedulers')) return;
   const known = new Set(tables.queues.keys());
   const { hashed, gone } = pruneLists(tables, inStore);
   relist(tables, hashed, inStore);
   recount(tables, known, loss, inStore);
-  mendSchedulers(tables, gone, inStore);
-  mendFlows(tables, lacks('children'), inStore);
+  repairSchedulers(tables, gone, inStore);
+  repairFlows(tables, lacks('children'), inStore);
 }
 
-function mendLeases({ leases, leaseEnds }: Tables, inStore: InStore): void {
+function repairLeases({ leases, leaseEnds }: Tables, inStore: InStore): void {
   for (const key of leaseEnds.keys())
     inStore(() => leases.has(key.slice(SORTABLE_LENGTH)) || leaseEnds.delete(key));
   for (const [key, [, endMs]] of leases.entries()) {
@@ -165,7 +165,7 @@ function settingsIn(queue: QueueRecord): [name: string, value: string][] {
  * Replaces the lost next job of each scheduler. Only that job's worker advances the scheduler, which would
  * otherwise never fire again.
  */
-function mendSchedulers({ lists }: Tables, gone: ReadonlySet<string>, inStore: InStore): void {
+function repairSchedulers({ lists }: Tables, gone: ReadonlySet<string>, inStore: InStore): void {
   const places = [...lists.entries({ prefix: String(List.schedulers) })];
   for (const [key, id] of places)
     inStore((store) => replaceNextJob(store, store.queue(readListKey(key).name), id, (job) => gone.has(job)));
@@ -175,7 +175,7 @@ function mendSchedulers({ lists }: Tables, gone: ReadonlySet<string>, inStore: I
  * Restores lost links to children, fails each parent of a lost child, and deletes the links and logs of lost
  * jobs.
  */
-function mendFlows({ lists, children, logs, leases }: Tables, lacksLinks: boolean, inStore: InStore): void {
+function repairFlows({ lists, children, logs, leases }: Tables, lacksLinks: boolean, inStore: InStore): void {
   const eachJob = (prefix: string, visit: (store: Store, job: JobRecord) => void): void => {
     for (const [key, id] of lists.entries({ prefix })) {
       const { list, name } = readListKey(key);

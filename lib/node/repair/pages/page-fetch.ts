@@ -8,7 +8,7 @@ import type { CommonDeps } from '../../common-deps.ts';
 import { GIVE_UP_ALL, isCutShort } from '../../snapshots/absent-files.ts';
 import { LossReports } from '../loss/loss-reports.ts';
 import { MAX_CONTENT_BYTES, PageJob } from './page-job.ts';
-import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
+import { PageQueries, type PageQueriesDeps } from './page-queries.ts';
 import { holds, type Store, storesOf } from '../stores.ts';
 import type { UnchangedSlabs } from './unchanged-slabs.ts';
 import { isPartOf, refillValue, wholeBytesFor } from './value-parts.ts';
@@ -36,7 +36,7 @@ const LOOK_FACTOR = 3;
 
 const HAS_LAST_COPY = `The other nodes lack a value that is stored in that file, so the file may hold the last copy. ${GIVE_UP_ALL}`;
 
-export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
+export interface PageFetchDeps extends PageQueriesDeps, Pick<CommonDeps, 'liveness' | 'state'> {
   readonly applier: { readonly applied: Index };
   readonly snapshots: { readonly isRunning: boolean; renewPages(through?: Index): void };
 }
@@ -83,7 +83,7 @@ export class PageFetch {
    */
   hasFailed = false;
   readonly #deps: PageFetchDeps;
-  readonly #questions: PageQuestions;
+  readonly #queries: PageQueries;
   readonly #unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>;
   readonly #jobs = new Map<BadPage, PageJob>();
   readonly #hidden = new Set<PageJob>();
@@ -113,12 +113,12 @@ export class PageFetch {
   constructor(deps: PageFetchDeps, unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>) {
     this.#unchanged = unchanged;
     this.#deps = deps;
-    this.#questions = new PageQuestions(deps);
+    this.#queries = new PageQueries(deps);
     this.#reports = new LossReports(deps);
   }
 
   get dueMs(): number {
-    return Math.min(this.#dueMs, this.#questions.dueMs);
+    return Math.min(this.#dueMs, this.#queries.dueMs);
   }
 
   /** Whether all pages that have been found have an outcome. */
@@ -144,7 +144,7 @@ export class PageFetch {
    * Whether each of `peers` has reported that it cannot read this page's content either, and the local fault
    * is not transient.
    */
-  isLackedBy(page: BadPage, peers: readonly NodeId[] = this.#questions.peers): boolean {
+  isLackedBy(page: BadPage, peers: readonly NodeId[] = this.#queries.peers): boolean {
     const denials = this.#jobs.get(page)?.denials;
     const isLasting = page.missing !== null && (page.isCorrupt || this.#ageOf(page) >= PATIENCE);
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
@@ -180,12 +180,12 @@ export class PageFetch {
         (Buffer.compare(rest.key, place.key) !== 0 || rest.span?.offset !== place.span?.offset);
       // Peers are not asked beyond the first key that they lack. A gap from a backup (file 0) is the same on
       // all peers.
-      const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
+      const isUnasked = place.height > 0 && this.#queries.peers.length > 0 && page.file.number !== 0;
       return {
         page,
         store,
         place,
-        awaited: awaited.filter(({ peer }) => this.#questions.peers.includes(peer)),
+        awaited: awaited.filter(({ peer }) => this.#queries.peers.includes(peer)),
         mayBePartial: isSupplied || isUnasked,
       };
     });
@@ -199,7 +199,7 @@ export class PageFetch {
   }
 
   handle(peer: NodeId, answer: RepairAnswer): void {
-    if (this.#questions.handle(peer, answer)) this.#dueMs = 0;
+    if (this.#queries.handle(peer, answer)) this.#dueMs = 0;
   }
 
   /** Called when a peer has caught up, so that it can answer now. */
@@ -218,7 +218,7 @@ export class PageFetch {
       rest !== null &&
       (denials.get(peer) ?? 'silent') === 'silent' &&
       !outdated.has(peer);
-    if (!this.#questions.peers.includes(peer) || !this.#current().some(mayHave)) return false;
+    if (!this.#queries.peers.includes(peer) || !this.#current().some(mayHave)) return false;
     if (this.#deps.connected.has(peer)) this.askAgain(peer);
     return true;
   }
@@ -229,7 +229,7 @@ export class PageFetch {
     this.#search = null;
     this.#reports.tell();
     this.#batchUntilMs = 0;
-    this.#questions.cancel();
+    this.#queries.cancel();
     this.#jobs.clear();
     this.#hidden.clear();
     this.#unswept.clear();
@@ -253,7 +253,7 @@ export class PageFetch {
     this.hasFailed &&= !bad.isEmpty;
     if (this.#search !== null) this.#stepSearch(this.#search);
     if (now < this.dueMs && this.#seen === bad.changes) return;
-    const { peers } = this.#questions;
+    const { peers } = this.#queries;
     if (now < this.#batchUntilMs && !looksAtAll) {
       this.#batch.push(...this.#queued.splice(0, BATCH_JOBS - this.#batch.length));
       for (const job of this.#batch.filter(({ page }) => page !== frozen && bad.has(page)))
@@ -264,7 +264,7 @@ export class PageFetch {
       this.#batch = this.#batch.filter(
         (job) => job.isWanting && bad.has(job.page) && job.asked.size < peers.length,
       );
-      this.#questions.turn(now, this.#batch, last);
+      this.#queries.turn(now, this.#batch, last);
       this.#dueMs = this.#batchUntilMs;
       return;
     }
@@ -282,7 +282,7 @@ export class PageFetch {
     const wanting = this.#current()
       .filter((job) => job.isWanting)
       .sort((a, b) => Number(a.page.key === null) - Number(b.page.key === null));
-    this.#questions.turn(now, wanting, last);
+    this.#queries.turn(now, wanting, last);
     this.#judgeAll(due, now, last !== null);
     [this.#batch, this.#queued] = [[], wanting.filter(({ asked }) => asked.size < peers.length)];
     if (this.#search === null && bad.isListed) this.#beginSearch();
@@ -409,7 +409,7 @@ export class PageFetch {
     const isFrozen = kind === 'value' && isPartOf(store!, place!, frozen);
     if (isFrozen || !this.#replace(store!, page, replacement)) {
       if (kind === 'value') job.reject(isFrozen ? 'lacks' : 'unable');
-      else job.abandon(this.#questions.peers);
+      else job.abandon(this.#queries.peers);
       return;
     }
     // A page that blocked a command may exceed the limit, or the next replay would stop at that command
@@ -525,7 +525,7 @@ export class PageFetch {
   #judge(job: PageJob, now: number, isHeldUp: boolean): void {
     const { applier, liveness, options } = this.#deps;
     const { page, place, store, denials } = job;
-    const { peers } = this.#questions;
+    const { peers } = this.#queries;
     if (store === null) for (const peer of peers) job.deny(peer, 'unable');
     else if (!job.isHidden) {
       if (
@@ -561,7 +561,7 @@ export class PageFetch {
     const { absence, file, isCorrupt } = job.page;
     // Snapshots below that level have no form for such a value.
     if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
-    if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
+    if (this.#queries.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
     // A peer has the value again once its file is back.
     if (job.awaited.length > 0) return false;
     // A missing, empty or truncated file may reappear, however long that takes.
@@ -587,7 +587,7 @@ export class PageFetch {
     const awaitsFile = job.stub !== null && isCutShort(page);
     const isLost =
       !awaitsTransfer && !awaitsFile && (isHidden || silent.length === 0 || job.wasTold('lacks'));
-    const cause = awaitsFile ? HAS_LAST_COPY : this.#questions.describe(job, silent, isLost);
+    const cause = awaitsFile ? HAS_LAST_COPY : this.#queries.describe(job, silent, isLost);
     const others = mayPass ? null : cause;
     page.missing = { text: this.#reports.note(job, others), isLost: isLost && !mayPass };
   }

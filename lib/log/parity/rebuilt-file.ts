@@ -22,7 +22,7 @@ const PLACE_GAP_BYTES = 8;
  * A damaged file, as reconstructed from its parity. The rebuilt blocks are in memory, so a directory can be
  * read without being changed. Some damage may remain: the caller checks the file's own checksums.
  */
-export class MendedFile {
+export class RebuiltFile {
   readonly fileBytes: number;
   readonly #disk: Disk;
   readonly #path: string;
@@ -33,12 +33,12 @@ export class MendedFile {
    * Reads the whole file, which is open as `fd`. Returns null if it has no parity, or if the parity changes
    * nothing.
    */
-  static of(disk: Disk, path: string, fd: number): MendedFile | null {
+  static of(disk: Disk, path: string, fd: number): RebuiltFile | null {
     if (!disk.exists(path + PARITY_SUFFIX)) return null;
     const layout = layoutOf(disk, path, fd);
-    const file = new MendedFile(disk, path, layout.fileBytes);
+    const file = new RebuiltFile(disk, path, layout.fileBytes);
     withFile(disk, disk.open(path + PARITY_SUFFIX, 'read'), (parity) => {
-      for (const stripe of stripesOf(layout)) file.#mend(fd, parity, stripe);
+      for (const stripe of stripesOf(layout)) file.#rebuildStripe(fd, parity, stripe);
     });
     return file.#blocks.size > 0 || file.fileBytes !== disk.size(fd) ? file : null;
   }
@@ -73,7 +73,11 @@ export class MendedFile {
     return attempt(() => withFile(disk, disk.open(this.#path, 'write'), write)) ?? false;
   }
 
-  #mend(fd: number, parity: number, { start, bytes, recordAt, recordBytes, parityAt }: Stripe): void {
+  #rebuildStripe(
+    fd: number,
+    parity: number,
+    { start, bytes, recordAt, recordBytes, parityAt }: Stripe,
+  ): void {
     // The record's own checksum is ignored, because damage in one part of the record leaves the other parts
     // usable.
     const record = new Uint8Array(recordBytes);

@@ -81,7 +81,7 @@ for (let seed = 0; seed < 15; seed++)
     t.strictSame([...faults, ...part.look('', faultsOf)], []);
   });
 
-t.test('a queue keeps its settings, and a scheduler goes on without its next job', async (t) => {
+t.test('a queue keeps its settings, and a scheduler continues without its next job', async (t) => {
   const part = new RulesPart(COMMANDS_BY_RULES);
   await using node = await startTestNode({ machine: combine({ name: 'jobs', parts: [part] }) });
   const options = { connection: node.client };

@@ -4,7 +4,7 @@ import type { EntryId } from '../../../lib/core/types.ts';
 import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
-import type { MendingProgress } from '../../../lib/log/log-store.ts';
+import type { RebuildProgress } from '../../../lib/log/log-store.ts';
 import { ageMarkPath, writeAgeMark } from '../../../lib/log/recovery/age-mark.ts';
 import { copyOfOffer, EntryCopies } from '../../../lib/log/repair/entry-copies.ts';
 import { salvageEntries } from '../../../lib/log/repair/salvage-entries.ts';
@@ -35,10 +35,15 @@ function logOf(writes: readonly ModelEntry[][], lost: readonly number[] = []): O
 }
 
 /** Asks a peer for as long as that helps. */
-function ask({ mender }: OpenedLogFiles, peer: OpenedLogFiles, from: number, end?: EntryId): MendingProgress {
-  let progress = mender.mend({ end });
+function ask(
+  { rebuilder }: OpenedLogFiles,
+  peer: OpenedLogFiles,
+  from: number,
+  end?: EntryId,
+): RebuildProgress {
+  let progress = rebuilder.rebuild({ end });
   for (let rounds = 0; progress.wanted !== null && rounds < 5; rounds++)
-    progress = mender.mend({ from, end, copies: peer.mender.offer(progress.wanted).copies });
+    progress = rebuilder.rebuild({ from, end, copies: peer.rebuilder.offer(progress.wanted).copies });
   return progress;
 }
 
@@ -82,14 +87,14 @@ t.test('a record inside a value is not taken for an entry', async (t) => {
     engine.sync();
   }
   disk.corrupt(SEGMENT, engine.image.current.offsetOf(2) + 16, 0xff);
-  t.strictSame(open(disk, 2, roomy).mender.mend({ lastResortFrom: 0 }).wanted, { first: 2, last: 2 });
+  t.strictSame(open(disk, 2, roomy).rebuilder.rebuild({ lastResortFrom: 0 }).wanted, { first: 2, last: 2 });
 });
 
 t.test('a lost last block is known from its note, but only as a lower bound', async (t) => {
   const writes = [run(1, 1, 2), run(1, 3, 4)];
   const hurt = logOf(writes, [1]);
   t.match(hurt.recovery.ending, { index: 4, term: 1, isExact: false });
-  t.match(hurt.mender.mend({}), { wanted: null, recovery: null });
+  t.match(hurt.rebuilder.rebuild({}), { wanted: null, recovery: null });
   const peer = logOf([...writes, run(2, 5, 5)]);
   t.equal(show({ ...hurt, recovery: ask(hurt, peer, 2, { index: 5, term: 2 }).recovery! }), show(peer));
 });
@@ -117,8 +122,8 @@ t.test('a salvage does not fill a gap with the entries of a deposed leader', asy
     logOf([run(1, 1, 9)]),
     logOf([run(1, 1, 4), run(2, 5, 8), run(2, 9, 9), run(2, 10, 12)], [2]),
   ];
-  for (const [i, { mender }] of logs.entries())
-    for (const copy of mender.offer({ first: 1, last: 12 }).copies) copies.add(copyOfOffer(copy, i));
+  for (const [i, { rebuilder }] of logs.entries())
+    for (const copy of rebuilder.offer({ first: 1, last: 12 }).copies) copies.add(copyOfOffer(copy, i));
   const { entries, lost } = salvageEntries(copies, { index: 0, term: 0 }, { index: 12, term: 2 });
   t.strictSame([entries.map(({ term }) => term).join(''), lost], ['111122222222', [{ first: 9, last: 9 }]]);
 });
@@ -133,8 +138,8 @@ t.test(
     engine.write([writeOf(2, [entry(2, 1, 7, 2000)])]);
     disk.kill();
     disk.corrupt(SEGMENT, engine.image.current.offsetOf(2) + 900, 1);
-    const { mender, recovery } = open(disk, 2, roomy);
+    const { rebuilder, recovery } = open(disk, 2, roomy);
     t.match(recovery.ending, { index: 1, isExact: false, isSeen: true });
-    t.match(mender.mend({ end: recovery.ending, lastResortFrom: 0 }), { recovery: { lastIndex: 1 } });
+    t.match(rebuilder.rebuild({ end: recovery.ending, lastResortFrom: 0 }), { recovery: { lastIndex: 1 } });
   },
 );

@@ -19,7 +19,7 @@ export interface Refusal {
  * counts until another worker takes the job. Only a stopped worker gives up at the end of the lease. Resolves
  * to null if the command was applied.
  */
-export async function insist(
+export async function retryCommand(
   job: { isReporting: boolean; hasLapsed(): boolean },
   stopped: AbortSignal,
   send: () => Promise<unknown>,

@@ -14,7 +14,7 @@ import type { CommonDeps } from '../../common-deps.ts';
 import type { PeerFrames } from '../../hooks.ts';
 import type { PeerMemory } from '../../peers/peer-registry.ts';
 
-export interface EntryQuestionsDeps extends Pick<
+export interface EntryQueriesDeps extends Pick<
   CommonDeps,
   'core' | 'log' | 'loop' | 'options' | 'registry' | 'transport'
 > {
@@ -27,22 +27,22 @@ export const NO_ENTRIES: EntryRange = { first: 1, last: 0 };
 /** An answer may hold megabytes. After this many election timeouts, it counts as lost. */
 const ANSWER_TIMEOUTS = 2;
 /** The most queries of one peer that are processed at once. The peer repeats those that are dropped. */
-const MAX_QUESTIONS = 4;
+const MAX_QUERIES = 4;
 
 /** Asks other nodes for their copies of log entries, and answers their queries. Neither needs a leader. */
-export class EntryQuestions {
+export class EntryQueries {
   readonly peerFrames: PeerFrames = {
     kinds: [PeerKind.entriesQuestion, PeerKind.entriesAnswer],
     handle: this.#handleFrame.bind(this),
   };
-  readonly #deps: EntryQuestionsDeps;
+  readonly #deps: EntryQueriesDeps;
   /** Called when a peer cannot rebuild its damaged log, which ends at `end`. */
   readonly #onStuckPeer: (end: EntryId) => void;
   readonly #asked = new Map<number, { readonly peer: NodeId; settle(offer: EntriesAnswer | null): void }>();
   readonly #answering = new Map<NodeId, number>();
   #token: number | null = null;
 
-  constructor(deps: EntryQuestionsDeps, onStuckPeer: (end: EntryId) => void) {
+  constructor(deps: EntryQueriesDeps, onStuckPeer: (end: EntryId) => void) {
     this.#deps = deps;
     this.#onStuckPeer = onStuckPeer;
   }
@@ -100,7 +100,7 @@ export class EntryQuestions {
   async #answer(peer: NodeId, { token, stuckAt, ...range }: EntriesQuestion): Promise<void> {
     if (stuckAt !== null) this.#onStuckPeer(stuckAt);
     const open = this.#answering.get(peer) ?? 0;
-    if (open === MAX_QUESTIONS) return;
+    if (open === MAX_QUERIES) return;
     this.#answering.set(peer, open + 1);
     // The log answers only after its queued writes, as `endToReport` requires. A failed log reports its own
     // error.

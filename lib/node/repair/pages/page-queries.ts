@@ -16,12 +16,12 @@ import type { PageJob } from './page-job.ts';
 const SILENCE = 2;
 const REWINDING = 20;
 
-export type PageQuestionsDeps = Pick<
+export type PageQueriesDeps = Pick<
   CommonDeps,
   'core' | 'options' | 'transport' | 'connected' | 'reports' | 'state' | 'wake'
 >;
 
-interface Question {
+interface Query {
   readonly peer: NodeId;
   readonly jobs: readonly PageJob[];
   /**
@@ -36,9 +36,9 @@ interface Question {
 }
 
 /** Asks peers for the content of bad pages, one peer and one query at a time. */
-export class PageQuestions {
-  readonly #deps: PageQuestionsDeps;
-  #open: Question | null = null;
+export class PageQueries {
+  readonly #deps: PageQueriesDeps;
+  #open: Query | null = null;
   /**
    * Starts at a random number, so that an answer to an earlier process is not mistaken for an answer to this
    * one.
@@ -49,7 +49,7 @@ export class PageQuestions {
   /** When each peer last failed to supply anything. A peer is removed as soon as it supplies content. */
   readonly #inVain = new Map<NodeId, number>();
 
-  constructor(deps: PageQuestionsDeps) {
+  constructor(deps: PageQueriesDeps) {
     this.#deps = deps;
   }
 
@@ -182,13 +182,13 @@ export class PageQuestions {
     return this.#deps.state.pager.files!.ages.since(page.file, page.position);
   }
 
-  #send(question: Question, now: number): void {
+  #send(query: Query, now: number): void {
     const { options, transport } = this.#deps;
-    const { jobs, peer, rests, token } = question;
-    const last = question.last && Math.max(question.last, jobs[0]!.unchangedUntil);
+    const { jobs, peer, rests, token } = query;
+    const last = query.last && Math.max(query.last, jobs[0]!.unchangedUntil);
     const first = Math.max(...jobs.map(({ askedFrom }) => askedFrom));
     const ranges = jobs.map(({ store }, i) => ({ ...rests[i]!, store: store!.name }));
-    question.repeatMs = now + options.electionTimeoutMs / 2;
+    query.repeatMs = now + options.electionTimeoutMs / 2;
     transport.send(peer, Lane.data, [encodeRepairQuestion({ token, first, last, ranges })]);
     transport.flush();
   }

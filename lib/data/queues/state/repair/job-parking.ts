@@ -1,5 +1,5 @@
 import { copyOf } from '../../../../../protocol/byte-writer.ts';
-import type { Siding } from '../../../../machine/loss-handling.ts';
+import type { Parking } from '../../../../machine/loss-handling.ts';
 import { set48 } from '../../../../machine/shared/due-times.ts';
 import type { JobCursor } from '../job-cursor.ts';
 import { JOB_AT, JobKey, KEY_END } from '../job-key.ts';
@@ -12,7 +12,7 @@ import { ASIDE_MS, HELD_MS } from '../successors.ts';
  * delayed until `ASIDE_MS`, and keeps its key, its group and its damaged body. When it can be read again, it
  * returns to its place.
  */
-export class JobSiding implements Siding {
+export class JobParking implements Parking {
   readonly #jobs: JobStore;
   readonly #job: JobCursor;
 
