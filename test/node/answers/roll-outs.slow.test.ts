@@ -803,7 +803,10 @@ t.test('an operator who activates before the leader is upgraded is told so', asy
   await cluster.replace(seats(2), followers[0]);
   const message = `the leader, node ${leader.id}, runs an older version than node ${followers[0].id}`;
   t.match(await activate(), { code: 'UNSUPPORTED', message });
-  await cluster.replace(seats(1), followers[0]);
+  await cluster.stop(followers[0]);
+  await cluster.simulation.run(1000);
+  t.match(await activate(), { activated: { length: 0 } }, 'a stopped node may return with any version');
+  await cluster.start(seats(1), followers[0]);
   t.match(await activate(), { activated: { length: 0 } }, 'after a rollback, nothing is left to activate');
 });
 
