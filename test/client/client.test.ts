@@ -157,6 +157,10 @@ t.test('connecting', async (t) => {
         code: 'BAD_OPTION',
         outcome: 'not_applied',
       });
+    await t.rejects(async () => client.stacks(1 as never).next(), {
+      code: 'BAD_COMMAND',
+      outcome: 'not_applied',
+    });
   });
 
   t.test('invalid options and bodies fail only their own call', async (t) => {

@@ -2,12 +2,12 @@
 import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
-import { levelsIn, supportedFeatures } from '../../lib/machine/features.ts';
+import { ENGINE_LEVEL, levelsIn, supportedFeatures } from '../../lib/machine/features.ts';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import { Scope } from '../../lib/operations/scope.ts';
 import { nodeWithin } from '../../lib/operations/namespace-view.ts';
 import { Deployment } from '../sim/pairs/deployment.ts';
-import { BEFORE_LEVELS } from '../sim/pairs/releases.ts';
+import { BEFORE_LEVELS, RELEASE_0_13, RELEASE_0_2 } from '../sim/pairs/releases.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import { replacing } from '../support/replacing.ts';
 
@@ -24,11 +24,24 @@ t.test('the names of features become levels', async (t) => {
     machine: 2,
     engine: 1,
   });
+  t.strictSame(levelsIn(RELEASE_0_2.features), {
+    map: 3,
+    lock: 2,
+    counter: 3,
+    queue: 3,
+    bullmq: 2,
+    transaction: 2,
+    namespace: 2,
+    machine: 3,
+    engine: 3,
+  });
 });
 
-t.test('every kind of client is told the levels', async (t) => {
-  const deployment = new Deployment({ seed: 1 });
+t.test('every kind of client is told the levels, and hears of an activation', async (t) => {
+  const deployment = new Deployment({ seed: 1, features: RELEASE_0_13.features });
   await deployment.run(async () => {
+    await deployment.ready();
+    await deployment.upgradeNodes();
     const leader = await deployment.ready();
     const follower = deployment.nodes.find((node) => node !== leader)!;
     const { addresses } = deployment;
@@ -42,7 +55,10 @@ t.test('every kind of client is told the levels', async (t) => {
     const all = [...remote, ...local].map(({ partCalls }) => partCalls);
     await deployment.until('levels', () => all.every(({ level }) => level('engine') > 0));
     for (const { level, whenLevelsKnown } of all)
-      t.strictSame([level('queue'), whenLevelsKnown()], [newest['queue'], null]);
+      t.strictSame([level('map'), level('engine'), whenLevelsKnown()], [6, 7, null]);
+    await deployment.administer(({ admin }) => admin.activateFeatures());
+    await deployment.until('news', () => all.every(({ level }) => level('engine') === ENGINE_LEVEL));
+    for (const { level } of all) t.equal(level('map'), newest['map']);
   });
 });
 

@@ -38,6 +38,8 @@ t.test('a stray argument is refused with advice, and nothing changes', async (t)
     [() => loose(queue, 'pushMany')([1], new Date()), /delayMs/],
     [() => loose(job, 'ack')(42), /finish/],
     [() => loose(job, 'progress')(1, 10), /^job.progress/],
+    [() => loose(job, 'giveBack')(undefined, { delayMs: 1 }), /delayMs/],
+    [() => loose(map, 'put')('k', 1, 5000), /5000 as its options/],
     [() => loose(map, 'put')('k', 1, {}, 5000), /after its options.*ttlMs/],
     [() => loose(map, 'delete')('k', 7), /ifRevision/],
     [() => loose(cache, 'set')('k', 1, 5000), /^cache.set.*ttlMs/],

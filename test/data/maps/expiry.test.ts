@@ -85,6 +85,17 @@ t.test('after an election, only a kept entry outlasts its time to live', async (
   t.throws(() => client.map('m', { grace: true as never }), { code: 'BAD_OPTION' });
 });
 
+t.test('after an election, a cache serves nothing that has expired', async (t) => {
+  const cluster = await SimulatedCluster.start();
+  const cache = cluster.client().cache('c', { ttlMs: 1000 });
+  await cluster.settle(cache.set('code', 1));
+  cluster.leader!.crash(false);
+  await cluster.run(1500);
+  await cluster.untilLeader();
+  t.equal(await cluster.settle(cache.get('code')), undefined);
+  t.equal(await cluster.settle(cache.fetch('code', () => 2)), 2);
+});
+
 t.test('no read returns an expired entry whose deletion is late', async (t) => {
   const cluster = await SimulatedCluster.start();
   const client = cluster.client();

@@ -144,6 +144,7 @@ t.test("without a majority, fetch loads, because the node's copy may be outdated
   await simulation.run(2500);
   t.strictSame(values, ['loaded', 'loaded', 'loaded']);
   t.equal(await simulation.settle(lenient.fetch('kept', () => 'loaded')), 1);
+  t.equal(await simulation.settle(lenient.fetch('expired', () => 'loaded')), 'loaded');
   t.equal(await simulation.settle(strict.fetch('kept', () => 'loaded')), 'loaded');
 });
 

@@ -60,6 +60,11 @@ const REST: Record<string, [events: string[], steps: string[]]> = {
     ['b', 'z'],
   ],
   'timeout added': [['one'], ['z']],
+  'wait renamed': [['two'], ['z']],
+  'wait renamed, and back': [['two'], ['z']],
+  'waits renamed': [['two'], ['z']],
+  'wait renamed with formerly': [['two'], ['z']],
+  'first wait renamed with formerly': [['two'], ['z']],
   inferred: [['one'], ['z']],
   declared: [['one'], ['z']],
 };

@@ -199,6 +199,48 @@ t.test('a replay takes the losers as far as they had come, and no further', asyn
   t.equal(await flow.result(id), 'next');
 });
 
+t.test('a renamed wait takes over what the old one has got, and no other wait does', async (t) => {
+  const any = async (run: WorkflowRun, name: string, change: { formerly?: string; added?: true } = {}) =>
+    (await run.waitForAny(name, ['ok', 'other'], { timeoutMs: 60_000, ...change }))?.value ?? 'none';
+  const plain: Code = async (run) => [await run.waitFor('ok'), await run.waitFor('ok')];
+  const first: Code = async (run) => [await any(run, 'a', { formerly: 'ok' }), await run.waitFor('ok')];
+  const named: Code = async (run) => [await any(run, 'manager')];
+  const changes: Record<string, [Code[], unknown[]]> = {
+    'the first renamed': [
+      [plain, first],
+      [1, 2],
+    ],
+    'and back': [
+      [plain, first, plain],
+      [1, 2],
+    ],
+    'added before': [
+      [named, async (run) => [await any(run, 'legal', { added: true }), await any(run, 'manager')]],
+      [2, 1],
+    ],
+    'with formerly': [[named, async (run) => [await any(run, 'boss', { formerly: 'manager' })]], [1]],
+  };
+  for (const [what, [codes, result]] of Object.entries(changes)) {
+    const handle = client.workflow(what);
+    const id = await handle.start(null);
+    for (const value of [1, 2]) await handle.send(id, 'ok', value);
+    for (const [version, code] of codes.entries()) {
+      const flow = client.workflow(
+        what,
+        { version },
+        async (run) => [await code(run), await run.waitFor('end')][0],
+      );
+      const { stop } = working(t, flow);
+      await flow.retry(id);
+      if (version === codes.length - 1) await flow.send(id, 'end');
+      await parked(flow);
+      t.strictSame((await flow.get(id))!.held, undefined, what);
+      await stop();
+    }
+    t.strictSame((await handle.get(id))!.result, result, what);
+  }
+});
+
 t.test('races in a loop lose no event, also if all have come before', async (t) => {
   const sent = ['a', 'b', 'b', 'a', 'a', 'b'];
   const flow = client.workflow('inbox', async (run) => {

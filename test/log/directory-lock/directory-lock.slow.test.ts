@@ -138,6 +138,16 @@ t.test('the abstract socket alone is a lock, as on a full disk', { skip: !onLinu
   await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED', message: /process 4711/ });
 });
 
+t.test(
+  'a directory that a killed node of 0.1.0 has left with only its process id can be locked',
+  async (t) => {
+    const dir = testDir(t, { LOCK: '999999999\n', log: { '1.log': '' } });
+    const lock = await lockDirectory(dir);
+    t.equal(fs.readFileSync(`${dir}/LOCK`, 'utf8').split('\n')[0], String(process.pid));
+    await lock.release();
+  },
+);
+
 t.test('the lock belongs to the directory, and not to its path', async (t) => {
   const base = testDir(t, { ['long'.repeat(40)]: { data: {} } });
   const dir = path.join(base, 'long'.repeat(40), 'data');

@@ -220,6 +220,19 @@ t.test('a built-in part that a program adds later begins at the baseline', async
   t.ok(activeAt(cluster.leader!).includes('map.level:6'));
 });
 
+t.test('a worker may wait with a command that the cluster has not activated yet', async (t) => {
+  let machine = shop;
+  const cluster = await SimulatedCluster.start({ machine: () => machine() });
+  machine = () => combine({ name: 'shop', base: shop(), parts: [new QueuePart()] });
+  await cluster.restartAll();
+  await cluster.send('place', 'a');
+  t.notOk(activeAt(cluster.leader!).includes('queue'));
+  const taken = cluster.client().queue('q').takeMany(5, { waitMs: 10_000 });
+  await cluster.run(1000);
+  await cluster.settle(cluster.client().queue('q').push('mail'));
+  t.match(await cluster.settle(taken), [{ value: 'mail' }]);
+});
+
 t.test('a first command that needs a level of the baseline activates nothing beyond it', async (t) => {
   let machine = shop;
   const cluster = await SimulatedCluster.start({ machine: () => machine() });

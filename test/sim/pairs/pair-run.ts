@@ -23,6 +23,8 @@ export interface ClusterEvent extends Costs {
   readonly hasAuth?: boolean;
   /** Default: so little that a busy node takes several snapshots a second. */
   readonly snapshotLogBytes?: number;
+  /** The features of the release that the nodes run at first. Default: those of this version. */
+  readonly features?: readonly string[];
   /** The programs that are at work when it begins run in the processes of nodes, with local clients. */
   readonly embedsPrograms?: boolean;
   /** Resolves when it is over, and nothing keeps the cluster from recovering. */
@@ -180,6 +182,7 @@ export async function runPair(
     seed,
     trace,
     machine: workload.machine,
+    features: event.features,
     hasAuth: event.hasAuth,
     snapshotLogBytes: event.snapshotLogBytes,
     snapshotMs: workload.snapshotMs,

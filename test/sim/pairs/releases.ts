@@ -26,3 +26,14 @@ export const RELEASE_0_3: Release = {
     ...'transaction transaction.level:3 namespace namespace.level:3'.split(' '),
   ],
 };
+
+/** The release from which a rolling upgrade is possible. */
+export const RELEASE_0_13: Release = {
+  features: [
+    ...BEFORE_LEVELS.features,
+    ...'engine-level:7 level:4 map.level:6 lock.level:3 counter.level:4 queue.level:6 bullmq.level:3'.split(
+      ' ',
+    ),
+    ...'transaction transaction.level:4 namespace namespace.level:3'.split(' '),
+  ],
+};

@@ -102,7 +102,9 @@ t.test('what can only be a mistake is refused, and still replays', async (t) => 
   t.throws(() => ruleOf({ cron: '*/90 * * * *' }), refused(/matches only the minute 0/));
   t.throws(() => ruleOf({ cron: '0 */36 * * *', tz: 'UTC' }), refused(/matches only the hour 0/));
   t.throws(() => ruleOf({ cron: '@daily', tz: 'BST' }), refused(/ambiguous.*Asia\/Dhaka/));
-  t.doesNotThrow(() => new Cron('*/90 * * * *'));
+  t.equal(next('*/90 * * * *', '2026-01-01T00:00:00Z'), '2026-01-01T01:00');
+  t.equal(next('0 */36 * * *', '2026-01-01T00:00:00Z'), '2026-01-02T00:00');
+  t.equal(new Cron('@daily').nextIn('BST', Date.UTC(2026, 0, 1)), Date.UTC(2026, 0, 1, 18), 'as in Dhaka');
   t.equal(ruleOf({ cron: '*/60 */24 * * *' }), '*/60 */24 * * *');
   for (const tz of ['CET', 'Europe/London']) t.strictSame(ruleOf({ cron: '@daily', tz }), ['@daily', tz]);
 });

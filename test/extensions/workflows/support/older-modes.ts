@@ -16,6 +16,7 @@ export const START_MS: number = Date.UTC(2030, 0, 1);
 /**
  * Returns the code that a text describes. A word is a step, `?x` a wait, `?x!` a wait with a timeout, `a+b` two in parallel,
  * and `a/b` a race that the wait `b` wins after the step `a`. `bug` throws, and `again` continues as new.
+ * `?x:n` is a wait for `x` with the name `n`, and `?x:n:f` one that was formerly called `f`.
  */
 export function codeOf(text: string, onStep: (name: string) => unknown): (run: WorkflowRun) => Promise<void> {
   const follow = (run: WorkflowRun, word: string): Promise<unknown> => {
@@ -26,6 +27,10 @@ export function codeOf(text: string, onStep: (name: string) => unknown): (run: W
       const [loser = '', winner = ''] = word.split('/');
       const lose = (): Promise<unknown> => follow(run, loser).then(() => run.waitFor('never'));
       return run.race('race', { loser: lose, winner: () => follow(run, winner) });
+    }
+    if (word.includes(':')) {
+      const [event = '', name = '', formerly] = word.slice(1).split(':');
+      return run.waitForAny(name, [event, 'other'], { formerly });
     }
     if (word.endsWith('!')) return run.waitFor(word.slice(1, -1), { timeoutMs: DAY_MS });
     return word.startsWith('?')
@@ -62,6 +67,13 @@ export const HISTORIES: Readonly<Record<string, History>> = {
   'step and wait replaced': { past: ['a b ?never z', 'a ?one z'] },
   'removed, and at an added wait': { past: ['a c ?one z', 'a ?one z', '?two b a ?one z'] },
   'timeout added': { past: ['a ?one z', 'a ?one! z'] },
+  'wait renamed': { past: ['?one a ?two z', '>one', '?one:first a ?two z'] },
+  'wait renamed, and back': { past: ['?one a ?two z', '>one', '?one:first a ?two z', '?one a ?two z'] },
+  'waits renamed': { past: ['?one ?one a ?two z', '>one', '>one', '?one:first ?one:second a ?two z'] },
+  'wait renamed with formerly': { past: ['?one:first a ?two z', '>one', '?one:second:first a ?two z'] },
+  'first wait renamed with formerly': {
+    past: ['?one ?one a ?two z', '>one', '>one', '?one:first:one ?one a ?two z'],
+  },
   refunded: { past: ['a ?one z', 'a refund bug'] },
   inferred: { strict: true, past: ['a b ?one z'] },
   declared: { strict: 'declared', past: ['a b ?one z'] },
@@ -81,7 +93,7 @@ async function record(checkout: string): Promise<Recording> {
     const flow = client.workflow(name);
     await flow.start(null, { id: 'r' });
     let text = '';
-    for (const one of past) {
+    for (const [i, one] of past.entries()) {
       if (one.startsWith('>')) await flow.send('r', one.slice(1));
       else text = one;
       const stop = new AbortController();
@@ -96,7 +108,7 @@ async function record(checkout: string): Promise<Recording> {
         'the deployment',
         async () => (await client.map(`workflow:${name}`).get('code')) !== undefined,
       );
-      if (!one.startsWith('>') && one !== past[0]) await flow.retry('r');
+      if (!one.startsWith('>') && i > 0) await flow.retry('r');
       await until('the run is at rest', async () => {
         const { waiting, taken } = (await flow.queue.status())!;
         return stop.signal.aborted || waiting + taken === 0;
