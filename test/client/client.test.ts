@@ -161,6 +161,7 @@ t.test('connecting', async (t) => {
       code: 'BAD_COMMAND',
       outcome: 'not_applied',
     });
+    t.throws(() => client.list(), { code: 'BAD_OPTION', message: /write client\.stacks\(prefix\)/ });
   });
 
   t.test('invalid options and bodies fail only their own call', async (t) => {
