@@ -19,12 +19,14 @@ t.test('handshakes that nobody finishes keep out neither clients nor admins nor 
 });
 
 t.test('a backup that is read slowly is complete, and does not fill the memory of the node', async (t) => {
-  const megabytes = 160;
+  // Pieces that have been sent remain until V8 collects them, which it begins at 64 MiB. Half of the backup must be well above that.
+  const megabytes = 320;
   const options = { nodes: 1, megabytes, bytesPerSecond: 4_000_000, slowBytes: 8 << 20 };
-  const { bytes, isWhole, grownBytes, lost } = await slowBackup(options);
+  const { bytes, isWhole, grownBytes, grownWhileSlowBytes, lost } = await slowBackup(options);
   t.ok(isWhole);
   t.equal(lost, 0, 'a cluster made from it has everything');
   t.ok(bytes > megabytes << 20);
+  t.ok(grownWhileSlowBytes < 48 << 20, `${grownWhileSlowBytes} bytes more memory while the reader was slow`);
   t.ok(grownBytes < bytes / 2, `${grownBytes} bytes more memory`);
 });
 

@@ -18,6 +18,8 @@ export interface SlowBackup {
   readonly isWhole: boolean;
   /** By how much the node's memory grew at most while the backup was read. */
   readonly grownBytes: number;
+  /** The same, but only while it was read slowly. */
+  readonly grownWhileSlowBytes: number;
   /** Number of elections from the first value to the end of the backup. */
   readonly elections: number;
   /** Number of values that a cluster made from the backup lacks. */
@@ -64,6 +66,8 @@ export async function slowBackup(options: SlowBackupOptions): Promise<SlowBackup
     await Promise.all(Array.from({ length: PUSHES_AT_A_TIME }, pushSome));
     steps.begin('the backup is asked for');
     const { tls, tokenFile } = nodes.credentials('ops');
+    // A node that collected the whole backup would do so before it sent the headers.
+    const before = await node.rssBytes();
     const answer = await answerTo(
       request(`https://${node.address}/v1/admin/backup`, {
         agent: false,
@@ -72,8 +76,7 @@ export async function slowBackup(options: SlowBackupOptions): Promise<SlowBackup
       }),
     );
     const file = path.join(cluster.dir, 'slow.backup');
-    const before = await node.rssBytes();
-    let [bytes, grownBytes, weighedAt] = [0, 0, 0];
+    let [bytes, grownBytes, grownWhileSlowBytes, weighedAt] = [0, 0, 0, 0];
     // With the default, each TLS record would wait for a write of its own: 10,000 times, on a busy computer for milliseconds.
     const out = createWriteStream(file, { highWaterMark: 4 << 20 });
     for await (const chunk of answer as AsyncIterable<Buffer>) {
@@ -84,6 +87,7 @@ export async function slowBackup(options: SlowBackupOptions): Promise<SlowBackup
       weighedAt = bytes;
       steps.at(bytes < options.slowBytes ? 'it is read slowly' : 'it is read', bytes);
       grownBytes = Math.max(grownBytes, (await node.rssBytes()) - before);
+      if (bytes < options.slowBytes) grownWhileSlowBytes = grownBytes;
     }
     await new Promise<void>((resolve) => out.end(() => resolve()));
     const elections = (await cluster.settled()).id === node.id ? (await termOf(node)) - term : 1;
@@ -92,7 +96,14 @@ export async function slowBackup(options: SlowBackupOptions): Promise<SlowBackup
     await Promise.all(cluster.nodes.map((one) => one.kill()));
     steps.begin('a cluster is made of it');
     const lost = options.megabytes - (await restoredValues(cluster.dir, file));
-    return { bytes, isWhole: answer.complete && code === 0, grownBytes, elections, lost };
+    return {
+      bytes,
+      isWhole: answer.complete && code === 0,
+      grownBytes,
+      grownWhileSlowBytes,
+      elections,
+      lost,
+    };
   } catch (error) {
     throw new Error(`${(error as Error).message}\n${cluster.logs()}`, { cause: error });
   } finally {
