@@ -6,6 +6,7 @@ import path from 'node:path';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { StackOp, wholeRangeLimit } from '../../../lib/data/stacks/operations.ts';
+import { TOO_MANY_VALUES } from '../../../lib/server/memory/pop-memory.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeCommand,
@@ -202,7 +203,6 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
     reads: 'late',
     protocols: ['binary'],
     consumes: true,
-    isUnbounded: true,
     async prepare(client) {
       await pushNumbered(client, 200);
       const pop = new ByteWriter();
@@ -385,7 +385,7 @@ async function open(port: number, protocol: Protocol, hasTls: boolean): Promise<
 /**
  * Resolves to `OK`, or to what went wrong. Adds the ID of a value from `pushNumbered` to `ledger`.
  *
- * @param retry is sent again if a RESP pop is refused
+ * @param retry is sent again if a binary or RESP pop is refused
  */
 function answerOf(
   socket: Socket,
@@ -402,6 +402,15 @@ function answerOf(
       if (protocol === 'binary' && bytes < 100 && chunk.subarray(-5).equals(NO_MESSAGES))
         socket.write(receiveFrame(3));
       if (bytes === 0) {
+        // The node refuses a binary pop instead of delaying it, and a client backs off before it retries.
+        if (
+          protocol === 'binary' &&
+          frameFlags(chunk, 0) === Status.busy &&
+          chunk.includes(TOO_MANY_VALUES)
+        ) {
+          setTimeout(() => socket.write(retry), 100);
+          return;
+        }
         // A RESP pop has no timeout of its own, and its turn may come later than the default one.
         const [skipped] = REFUSAL_AND_PUSHES.exec(chunk.toString('latin1', 0, 500))!;
         if (skipped.includes('-BUSY')) {
