@@ -210,10 +210,8 @@ t.test(
 
 t.test('V8 knows the flags that a node sets', async (t) => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });
-  const unused =
-    Number.parseInt(process.versions.node) < 22 ? '--invocation-count-for-turbofan' : '--interrupt-budget';
   const flags = readFileSync(`${root}/bin/node/tune-v8.ts`, 'utf8').match(/--[a-z-]+(?==)/g)!;
-  for (const flag of flags) if (flag !== unused) t.ok(known.includes(`${flag} (`), flag);
+  for (const flag of flags) t.ok(known.includes(`${flag} (`), flag);
 });
 
 t.test('a thread names the options that it refuses', async (t) => {

@@ -117,10 +117,10 @@ t.test('types come before code in every export', async (t) => {
 
 t.test('an ES module, on the versions of Node that have what it needs', async (t) => {
   t.equal(manifest.type, 'module');
-  t.equal(manifest.engines.node, '^20.19.0 || >=22.12.0', 'these can require() an ES module');
-  for (const version of ['20.19.0', '22.2.0', '22.22.1', '23.0.0', '24.0.0', '26.1.0'])
+  t.equal(manifest.engines.node, '>=26.3.1');
+  for (const version of ['26.3.1', '26.4.0', '26.15.1', '27.0.0', '28.0.0-nightly1'])
     t.equal(nodeProblem(version), null, version);
-  for (const version of ['0.12.18', '12.22.9', '18.20.4', '20.14.0', '21.7.3', '22.1.0'])
+  for (const version of ['0.12.18', '20.20.2', '24.17.0', '25.9.9', '26.2.9', '26.3.0'])
     t.match(nodeProblem(version), `Node ${version} is not supported`);
 });
 

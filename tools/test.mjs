@@ -16,7 +16,7 @@ import { availableParallelism, constants, setPriority } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { chooseTests, needsDefaultFlags } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
-import { COMPUTING_FLAGS, SIMULATION_FLAGS, startupSnapshot } from './node-flags.mjs';
+import { COMPUTING_FLAGS, SIMULATION_FLAGS } from './node-flags.mjs';
 import { isSimulation, scheduleTests } from './schedule-tests.mjs';
 import { recordTimes } from './test-times.mjs';
 
@@ -34,7 +34,6 @@ const REPORT_SIGNAL = process.platform === 'win32' ? 'SIGKILL' : 'SIGALRM';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const {
-  STARTUP_SNAPSHOTS: usesSnapshots,
   TAP_FILE: tapFile,
   TEST_SHARD: shard,
   TIMES_FILE: timesFile,
@@ -44,22 +43,16 @@ const {
 if (['--all', '--soaks'].includes(process.argv[2])) env.ALL_SEEDS = '1';
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
-// From Node 22 on, these processes then do not parse the same modules again.
+// These processes then do not parse the same modules again.
 env.NODE_COMPILE_CACHE ??= `${root}build/compile-cache`;
-
-const withSnapshot = (flags) =>
-  usesSnapshots === '1' ? [...flags, ...startupSnapshot(`${root}build`, flags)] : flags;
-const computingFlags = withSnapshot(COMPUTING_FLAGS);
-const simulationFlags = withSnapshot(SIMULATION_FLAGS);
-for (const flag of withSnapshot([])) env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ''} ${JSON.stringify(flag)}`;
 
 const running = new Set();
 
 function argumentsFor(files) {
   const [file] = files;
   const program = files.length > 1 ? ['tools/together.mjs', ...files] : [`build/test/${file}.test.js`];
-  if (isSimulation(file)) return [...simulationFlags, ...program];
-  return needsDefaultFlags(root, file) ? program : [...computingFlags, ...program];
+  if (isSimulation(file)) return [...SIMULATION_FLAGS, ...program];
+  return needsDefaultFlags(root, file) ? program : [...COMPUTING_FLAGS, ...program];
 }
 
 function lowerPriority(pid) {

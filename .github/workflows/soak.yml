@@ -49,7 +49,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version-file: .nvmrc
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends redis-server
       - run: npm ci
       - run: ${{ matrix.run }}

@@ -26,14 +26,9 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
-      - run: echo "TEST_NEW_NODE=$(command -v node)" >>"$GITHUB_ENV"
-      # The oldest supported version installs, builds and runs the quick tests.
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
+          node-version-file: .nvmrc
       - run: >-
-          sudo env "PATH=$PATH" "TEST_SHARD=$TEST_SHARD" "TEST_NEW_NODE=$TEST_NEW_NODE"
+          sudo env "PATH=$PATH" "TEST_SHARD=$TEST_SHARD"
           "TEST_BROWSER=$(command -v google-chrome)" bash .ci/run
 
   test:
@@ -41,7 +36,8 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
-        node: [22, 24]
+        # The oldest and the latest supported release.
+        node: [26.3.1, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     steps:

@@ -27,7 +27,7 @@ class Feed {
     this.#socket = socket;
     this.#file = file;
     socket.on('error', () => socket.destroy());
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       if (this.#held === 0) this.#hold(chunk, this.#take(chunk, 0, chunk.length));
       else {
         this.#hold(chunk, 0);

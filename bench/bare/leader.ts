@@ -47,7 +47,7 @@ class Leader {
     const socket = connect({ port, host: '127.0.0.1', noDelay: true });
     this.#followers.push(socket);
     let rest: Buffer | null = null;
-    socket.on('data', (data) => {
+    socket.on('data', (data: Buffer) => {
       const chunk: Buffer = rest === null ? data : Buffer.concat([rest, data]);
       let at = 0;
       for (; at + ACK_BYTES <= chunk.length; at += ACK_BYTES) this.#durable[i + 1] = readU32(chunk, at);
@@ -61,7 +61,7 @@ class Leader {
   serve(client: Socket): void {
     let rest: Buffer | null = null;
     client.on('error', () => client.destroy());
-    client.on('data', (data) => {
+    client.on('data', (data: Buffer) => {
       const chunk: Buffer = rest === null ? data : Buffer.concat([rest, data]);
       let at = 0;
       let requests = 0;

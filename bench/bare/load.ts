@@ -83,7 +83,7 @@ async function open(
     socket.write(out);
   };
   socket.on('error', () => socket.destroy());
-  socket.on('data', (data) => {
+  socket.on('data', (data: Buffer) => {
     const chunk: Buffer = rest === null ? data : Buffer.concat([rest, data]);
     const nowMs = performance.now();
     let count = 0;

@@ -72,7 +72,7 @@ export class Supervisor {
     }
     process.off('message', this.#onMessage);
     process.removeAllListeners('disconnect');
-    if (process.connected) process.disconnect();
+    if (process.connected) process.disconnect!();
   }
 
   readonly #onMessage = (message: ToNode): void => {

@@ -17,10 +17,10 @@ const GROWTH_PERCENT = 800;
  * time and V8's default, it would stay unoptimized for half a minute. On a busy host, however, compiling all that code at
  * once takes more CPU time from the requests than it saves in the first seconds.
  */
-const OPTIMIZE =
-  Number.parseInt(process.versions.node) < 22
-    ? { soon: '--interrupt-budget=10000', later: '--interrupt-budget=120000' }
-    : { soon: '--invocation-count-for-turbofan=500', later: '--invocation-count-for-turbofan=20000' };
+const OPTIMIZE = {
+  soon: '--invocation-count-for-turbofan=500',
+  later: '--invocation-count-for-turbofan=20000',
+};
 /**
  * By this time, a node has applied its log and loaded the modules that its start left out. V8 would otherwise optimize
  * code that never runs again, such as Node's loader of modules.
@@ -36,12 +36,9 @@ const STARTED_MS = 4_000;
  */
 export function tuneV8(): void {
   if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  if (!hasNodeFlag(/interrupt-budget|invocation-count-for-turbofan/))
+  if (!hasNodeFlag(/invocation-count-for-turbofan/))
     setTimeout(() => watchSpareCpu(setThreshold), STARTED_MS).unref();
-  if (hasNodeFlag(YOUNG_GENERATION)) return;
-  keepYoungSmall();
-  // Up to Node 22, V8 resets this flag whenever a thread starts.
-  process.on('worker', (worker) => worker.once('online', keepYoungSmall));
+  if (!hasNodeFlag(YOUNG_GENERATION)) keepYoungSmall();
 }
 
 function setThreshold(isCpuSpare: boolean): void {

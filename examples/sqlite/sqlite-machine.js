@@ -1,4 +1,4 @@
-// A replicated SQLite database. It needs node:sqlite: Node.js 22.13 or later.
+// A replicated SQLite database.
 import fs from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { crc32 } from 'node:zlib';

@@ -139,10 +139,13 @@ async function packed(content: Uint8Array, isInline: boolean): Promise<Uint8Arra
   return result.length < WORTHWHILE_SHARE * content.length ? result : content;
 }
 
+/** Web Crypto refuses shared memory. */
+type Unshared = Uint8Array<ArrayBuffer>;
+
 interface Cipher {
-  readonly key: Uint8Array;
-  readonly iv: Uint8Array;
-  readonly additionalData: Uint8Array;
+  readonly key: Unshared;
+  readonly iv: Unshared;
+  readonly additionalData: Unshared;
 }
 
 /** Each object has its own key, so GCM nonces cannot collide however many objects there are. */
@@ -185,12 +188,14 @@ async function decryptInPool(cipher: Cipher, bytes: Uint8Array): Promise<Uint8Ar
   const { subtle } = webcrypto;
   const { key, ...parameters } = cipher;
   const imported = await subtle.importKey('raw', key, 'AES-GCM', false, ['decrypt']);
-  return new Uint8Array(await subtle.decrypt({ name: 'AES-GCM', ...parameters }, imported, bytes));
+  return new Uint8Array(
+    await subtle.decrypt({ name: 'AES-GCM', ...parameters }, imported, bytes as Unshared),
+  );
 }
 
 async function sha256(bytes: Uint8Array, isInline: boolean): Promise<Uint8Array> {
   if (isInline) return createHash('sha256').update(bytes).digest();
-  return new Uint8Array(await webcrypto.subtle.digest('SHA-256', bytes));
+  return new Uint8Array(await webcrypto.subtle.digest('SHA-256', bytes as Unshared));
 }
 
 function hashOfName(name: string): Buffer {

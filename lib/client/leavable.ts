@@ -17,13 +17,7 @@ export function leavable<Item>(
     leaving.abort();
     return end();
   };
-  return Object.assign(items, {
-    return: leave,
-    // Before Node 24, generators lack this method, although their type has it.
-    async [Symbol.asyncDispose](): Promise<void> {
-      await leave();
-    },
-  });
+  return Object.assign(items, { return: leave });
 }
 
 /**

@@ -1,4 +1,3 @@
-import { types } from 'node:util';
 import { type ErrorCode, messageOf } from '../../protocol/errors.ts';
 import type { InvariantCode } from '../core/invariant.ts';
 
@@ -12,7 +11,7 @@ export interface NodeFailure extends Error {
 
 /** Gives whatever was thrown a code, unless it has one. */
 export function failureOf(thrown: unknown): NodeFailure {
-  const error = types.isNativeError(thrown) ? thrown : new Error(messageOf(thrown), { cause: thrown });
+  const error = Error.isError(thrown) ? thrown : new Error(messageOf(thrown), { cause: thrown });
   if (!('code' in error)) Reflect.set(error, 'code', 'INTERNAL');
   return error as NodeFailure;
 }

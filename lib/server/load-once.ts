@@ -1,5 +1,3 @@
-import { createRequire } from 'node:module';
-
 /**
  * Returns a function that loads a part of the program when it is first called, and remembers it. `import()` alone looks
  * for the file each time, even if the module is loaded, and an upgrade may have removed the file under a running node.
@@ -13,20 +11,4 @@ export function loadOnce<T>(load: () => Promise<T>): () => Promise<T> {
     });
     return loaded;
   };
-}
-
-/**
- * Loads a CommonJS package ahead of the module that imports it. If one of its files cannot be read during an `import()`, Node 20
- * also rejects a promise that nobody can handle, which ends the process. Here the error is merely thrown.
- */
-export function requireAhead(name: string): void {
-  let load: NodeJS.Require;
-  try {
-    load = createRequire(import.meta.url);
-    load.resolve(name);
-  } catch {
-    // A bundle has the package within it. Otherwise the import reports what is missing.
-    return;
-  }
-  load(name);
 }

@@ -1,4 +1,4 @@
-import { inspect, types } from 'node:util';
+import { inspect } from 'node:util';
 import type { CallbackException } from '../machine/faults/callback-faults.ts';
 import { decodeOrKeep } from '../machine/shared/answer-value.ts';
 import { thrownText } from '../machine/state-machine.ts';
@@ -19,7 +19,7 @@ export function failureForException(exception: CallbackException, isExpected?: I
   if (call !== undefined) lines.push(`The call was ${describeCall(call)}.`);
   if (!stopsNode)
     lines.push('To refuse a request, throw a CommandError. To allow this exception, set expectedExceptions.');
-  if (types.isNativeError(error) && error.stack !== undefined) lines.push(error.stack);
+  if (Error.isError(error) && error.stack !== undefined) lines.push(error.stack);
   return new Error(lines.join('\n'), { cause: error });
 }
 

@@ -131,7 +131,7 @@ export class InboundConnection {
 
   /** Reads the first byte, which tells whether the connection is encrypted. */
   #sniff(raw: Socket, tls: PeerTls): void {
-    raw.once('data', (chunk) => {
+    raw.once('data', (chunk: Buffer) => {
       if (chunk[0] !== TLS_HANDSHAKE) {
         readShared(raw, this.#onChunk);
         this.#onChunk(chunk);

@@ -132,7 +132,7 @@ export class PeerDial {
     const reply = new HandshakeBuffer(0);
     socket.on('error', (error) => (this.#fault = error));
     socket.on('end', () => socket.destroy());
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       // A peer answers the hello and sends nothing else on a connection it accepted.
       if (this.#state === 'welcomed') socket.destroy();
       else if (this.#state === 'asking') this.#readReply(reply, chunk);

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 
-/** Where Node keeps the stores of `AsyncLocalStorage` in a resource: until version 22, and from 24 on. */
+/** Where Node keeps the stores of `AsyncLocalStorage` in a resource, with `--no-async-context-frame` and by default. */
 const STORES = new Set(['kResourceStore', 'context_frame']);
 
 /**

@@ -23,8 +23,7 @@ export function asValidation<T>(validate: () => T | Promise<T>): T | Promise<T> 
   const validation = { isPending: true };
   const end = (): void => {
     validation.isPending = false;
-    // Before Node.js 24, `AsyncLocalStorage` slows down every promise of the process.
-    if (--pending === 0) current.disable();
+    pending--;
   };
   pending++;
   let result: T | Promise<T> | undefined;

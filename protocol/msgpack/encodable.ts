@@ -106,7 +106,7 @@ function isOfRuntime(object: object, kind: string): boolean {
 
 /** Errors of old libraries are errors only by their prototype, and store their message as an ordinary property. */
 function isError(object: object): boolean {
-  return types.isNativeError(object) || (object instanceof Error && !Object.keys(object).includes('message'));
+  return Error.isError(object) || (object instanceof Error && !Object.keys(object).includes('message'));
 }
 
 /** Matches the declaration of `#name` as a field. Methods and static members hold no data of an instance. */

@@ -19,7 +19,7 @@ const THROUGHPUT = path.join(distDirectory(), 'bench/throughput.js');
 
 t.test('percentiles are accurate to 2 %', async () => {
   const durations = fc.array(fc.double({ min: 0.001, max: 100_000, noNaN: true }), { minLength: 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(durations, fc.double({ min: 0.001, max: 1, noNaN: true }), (all, share) => {
       const histogram = new Histogram();
       for (const ms of all) histogram.record(ms);

@@ -107,7 +107,7 @@ t.test('system errors get a code of this package', async (t) => {
 });
 
 t.test('text from outside never breaks a line or affects the terminal', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.string({ unit: anyCharacter }),
       (text) => !/[\p{Cc}\u2028\u2029\u202e]/u.test(oneLine(text)),
@@ -231,7 +231,7 @@ t.test('lines are split in the same way however they arrive', async (t) => {
     return found;
   };
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(
         fc.string({ maxLength: 20 }).map((s) => s.replace(/\n/g, '')),
         { minLength: 1 },

@@ -84,7 +84,6 @@ t.test('Ctrl-R searches the history', async (t) => {
   await type('\r', /^4$/m);
   // Backspace corrects the query, and an arrow key ends the search so that the line can be edited.
   await type('\x12oax\x7f\x1b[D', /cordwood> /);
-  // Node 20 takes several characters at once for pasted text, and appends that wherever the cursor is.
   await type('r', /oark/);
   await type('\r', /^5$/m);
   await type('push found \x12oa\x03ash\r', /^6$/m);

@@ -133,28 +133,24 @@ t.test('the result is the same as one by one, for any lines, window and pieces',
   let round = 0;
   const step = fc.constantFrom('push', 'push', 'pop', 'top', 'size', 'exists');
   await fc.assert(
-    fc.asyncProperty(
-      fc.array(step, { maxLength: 80 }),
-      fc.integer({ min: 1, max: 40 }),
-      async (steps, window) => {
-        const name = `model${++round}`;
-        const model: string[] = [];
-        let made = false;
-        const expected = steps.map((op, i) => {
-          if (op === 'push') {
-            made = true;
-            return String(model.push(`v${i}`));
-          }
-          if (op === 'exists') return made ? 'yes' : 'no';
-          if (!made) return `ERR NOT_FOUND stack "${name}" does not exist`;
-          if (op === 'size') return String(model.length);
-          const value = op === 'pop' ? model.pop() : model.at(-1);
-          return value ?? `ERR EMPTY stack "${name}" is empty`;
-        });
-        const input = steps.map((op, i) => `${op} ${name}${op === 'push' ? ` v${i}` : ''}\n`).join('');
-        t.strictSame((await talk(input, { window })).lines, expected);
-      },
-    ),
+    fc.property(fc.array(step, { maxLength: 80 }), fc.integer({ min: 1, max: 40 }), async (steps, window) => {
+      const name = `model${++round}`;
+      const model: string[] = [];
+      let made = false;
+      const expected = steps.map((op, i) => {
+        if (op === 'push') {
+          made = true;
+          return String(model.push(`v${i}`));
+        }
+        if (op === 'exists') return made ? 'yes' : 'no';
+        if (!made) return `ERR NOT_FOUND stack "${name}" does not exist`;
+        if (op === 'size') return String(model.length);
+        const value = op === 'pop' ? model.pop() : model.at(-1);
+        return value ?? `ERR EMPTY stack "${name}" is empty`;
+      });
+      const input = steps.map((op, i) => `${op} ${name}${op === 'push' ? ` v${i}` : ''}\n`).join('');
+      t.strictSame((await talk(input, { window })).lines, expected);
+    }),
     { numRuns: 60 },
   );
 });

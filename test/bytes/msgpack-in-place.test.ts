@@ -36,7 +36,7 @@ const value = fc.letrec((tie) => ({
 })).value;
 
 t.test('msgpackEnd finds the end of everything that the encoder writes', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(value, fc.nat(10), fc.nat(10), (v, before, behind) => {
       const bytes = encode(v);
       const around = new Uint8Array(before + bytes.length + behind).fill(0xc1);
@@ -48,7 +48,7 @@ t.test('msgpackEnd finds the end of everything that the encoder writes', async (
 });
 
 t.test('a value that is cut off at any point is reported as truncated', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(value, fc.double({ min: 0, max: 0.999, noNaN: true }), (v, share) => {
       const bytes = encode(v);
       assert.equal(msgpackEnd(bytes, 0, Math.floor(bytes.length * share), 64), TRUNCATED);
@@ -75,7 +75,7 @@ t.test('msgpackEnd and a decoder agree on arbitrary bytes', async () => {
     0x01,
     0,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(tags, { minLength: 1, maxLength: 24 }), (raw) => {
       const bytes = Uint8Array.from(raw);
       const end = msgpackEnd(bytes, 0, bytes.length, 64);
@@ -126,7 +126,7 @@ t.test('numbers and strings are written in a form that the decoder reads', async
     fc.maxSafeNat(),
     fc.constantFrom(0, 127, 128, 255, 256, 65535, 65536, 2 ** 32 - 1, 2 ** 32),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, fc.string({ maxLength: 300 }), (n, text) => {
       const out = new ByteWriter(1);
       writeUint(out, n);

@@ -25,7 +25,7 @@ const nothing = (): void => {};
 const makeCall = (order: number): Call => new Call(route, order, nothing, nothing, new Chunk(), 0, 0);
 
 t.test('session: the lowest open number is always right', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat({ max: 5000 }), { maxLength: 300 }), (steps) => {
       const session = new ClientSession(1);
       const open = new Set<number>();
@@ -55,7 +55,7 @@ t.test('session: the lowest open number is always right', async (t) => {
 });
 
 t.test('ring: calls are found by their ids, even when ids wrap', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(1, 2 ** 32 - 300, 2 ** 31 - 100),
       fc.array(fc.nat({ max: 1000 }), { maxLength: 2000 }),
@@ -89,7 +89,7 @@ t.test('ring: calls are found by their ids, even when ids wrap', async (t) => {
 });
 
 t.test('queue: calls are always in the order in which they were made', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat({ max: 100 }), { maxLength: 200 }), (steps) => {
       const queue = new CallQueue<Call>();
       const away: Call[] = [];
@@ -133,7 +133,7 @@ t.test('queue: several refusals of one batch cause only one delay', async (t) =>
 });
 
 t.test('deadlines: no call ends early, or more than a tick late', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.double({ min: 0, max: 1e6, noNaN: true }),
       fc.array(fc.tuple(fc.double({ min: 0, max: 20_000, noNaN: true }), fc.boolean()), { maxLength: 100 }),

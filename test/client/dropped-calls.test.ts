@@ -64,6 +64,7 @@ t.test('the warning says whether the commands may have run', async (t) => {
     [unsent, /^1 command did not run/],
     [sent, /^1 command had no response/],
   ] as const) {
+    // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
     const [warning] = await Promise.all([once(process, 'warning'), client.close()]);
     t.match(warning, [{ message }]);
   }

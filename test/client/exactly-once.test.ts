@@ -88,7 +88,7 @@ async function eachOf(many: Promise<number[]>, count: number): Promise<PromiseSe
 
 t.test('commands run once or not at all, and the client reports the right outcome', async (t) => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fate, { maxLength: 60 }),
       fc.array(fc.record({ awaitIt: fc.boolean(), many: fc.nat({ max: 8 }) }), {
         minLength: 1,

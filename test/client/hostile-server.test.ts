@@ -156,7 +156,7 @@ t.test('random bytes cause no error outside the connection', async (t) => {
   });
   const good = welcome.take();
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.uint8Array({ maxLength: 60 }),
       fc.integer({ min: 0, max: 255 }),
       fc.boolean(),

@@ -26,7 +26,7 @@ async function recordProxy(
     ] as const) {
       sockets.add(one);
       const check = recordCheck(onFault);
-      one.on('data', (bytes) => {
+      one.on('data', (bytes: Buffer) => {
         check(bytes);
         other.write(bytes);
       });

@@ -49,9 +49,11 @@ t.test('copies that were delayed by a stall still count as copies', async (t) =>
     process.off('SIGUSR2', onSignal);
     clearInterval(awake);
   });
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
   const first = once(process, 'SIGUSR2');
   process.kill(process.pid, 'SIGUSR2');
   await first;
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
   const copy = once(process, 'SIGUSR2');
   process.kill(process.pid, 'SIGUSR2');
   const until = performance.now() + 20;

@@ -12,12 +12,12 @@ const config = (n: number): Config => ({
   members: [],
 });
 
-t.test('at() returns the newest configuration at or below an index, after any changes', (t) => {
+t.test('at() returns the newest configuration at or below an index, after any changes', async () => {
   const step = fc.record({
     kind: fc.constantFrom('push', 'push', 'truncate', 'compact', 'reset'),
     by: fc.integer({ min: 1, max: 9 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       let model = [{ index: 0, voter: 1 }];
       const stack = new ConfigStack({ index: 0, config: config(1) });
@@ -54,7 +54,6 @@ t.test('at() returns the newest configuration at or below an index, after any ch
     }),
     { numRuns: 500 },
   );
-  t.end();
 });
 
 t.test('sinceCommitted() begins with the last configuration that is certainly committed', async (t) => {

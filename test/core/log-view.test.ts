@@ -36,8 +36,8 @@ function lastWithTermAtMost(log: ModelLog, index: number, term: number): number 
   return at;
 }
 
-t.test('a LogView behaves like an array of entries', (t) => {
-  fc.assert(
+t.test('a LogView behaves like an array of entries', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), fc.integer({ min: 0, max: 50 }), (steps, start) => {
       const view = new LogView(start, start === 0 ? 0 : 1);
       const model = new ModelLog();
@@ -81,7 +81,6 @@ t.test('a LogView behaves like an array of entries', (t) => {
     }),
     { numRuns: 300 },
   );
-  t.end();
 });
 
 t.test('isUpToDate compares the last terms first, and lengths only if these are equal', (t) => {

@@ -5,7 +5,7 @@ import fc from '../support/fast-check.ts';
 
 const limits = { maxInflightMessages: 3, maxInflightBytes: 250 };
 
-t.test('the window contains exactly what has been sent and not acknowledged', (t) => {
+t.test('the window contains exactly what has been sent and not acknowledged', async () => {
   const event = fc.oneof(
     fc.record({
       kind: fc.constant('send' as const),
@@ -15,7 +15,7 @@ t.test('the window contains exactly what has been sent and not acknowledged', (t
     fc.record({ kind: fc.constant('ack' as const), back: fc.nat(10) }),
     fc.record({ kind: fc.constant('lost' as const) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 200 }), (events) => {
       const pr = new Progress(2, 1, 0);
       pr.acked(0);
@@ -50,7 +50,6 @@ t.test('the window contains exactly what has been sent and not acknowledged', (t
     }),
     { numRuns: 500 },
   );
-  t.end();
 });
 
 t.test('a message larger than the whole window is sent when nothing is in flight', (t) => {

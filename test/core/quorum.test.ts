@@ -36,8 +36,8 @@ function bruteForce(voters: readonly number[], valueOf: (id: number) => number):
   return best;
 }
 
-t.test('majorities and joint quorums match their definition', (t) => {
-  fc.assert(
+t.test('majorities and joint quorums match their definition', async () => {
+  await fc.assert(
     fc.property(config, values, (c, v) => {
       const of = (id: number): number => v[id]!;
       const expected = Math.min(bruteForce(c.voters, of), bruteForce(c.outgoing, of));
@@ -45,11 +45,10 @@ t.test('majorities and joint quorums match their definition', (t) => {
     }),
     { numRuns: 2000 },
   );
-  t.end();
 });
 
-t.test('every write quorum shares a node with every election quorum', (t) => {
-  fc.assert(
+t.test('every write quorum shares a node with every election quorum', async () => {
+  await fc.assert(
     fc.property(
       config,
       fc.array(fc.integer({ min: 0, max: 3 }), { minLength: 10, maxLength: 10 }),
@@ -63,7 +62,6 @@ t.test('every write quorum shares a node with every election quorum', (t) => {
     ),
     { numRuns: 2000 },
   );
-  t.end();
 });
 
 /** All configurations with up to seven voters, with each number of copies that is safe. */
@@ -177,8 +175,8 @@ t.test('a number of copies that can no longer be reached can be lowered', (t) =>
   t.end();
 });
 
-t.test('voteResult matches the result of trying all possible remaining votes', (t) => {
-  fc.assert(
+t.test('voteResult matches the result of trying all possible remaining votes', async () => {
+  await fc.assert(
     fc.property(
       config,
       fc.array(fc.constantFrom(true, false, undefined), { minLength: 10, maxLength: 10 }),
@@ -196,16 +194,14 @@ t.test('voteResult matches the result of trying all possible remaining votes', (
     ),
     { numRuns: 2000 },
   );
-  t.end();
 });
 
-t.test('memberIds lists the voters of both halves and the learners, each once', (t) => {
-  fc.assert(
+t.test('memberIds lists the voters of both halves and the learners, each once', async () => {
+  await fc.assert(
     fc.property(config, (c) => {
       const all = [...new Set([...c.voters, ...c.outgoing, ...c.learners])].sort((a, b) => a - b);
       const found = memberIds(c);
       return found.length === all.length && found.every((id, i) => id === all[i] && isMember(c, id));
     }),
   );
-  t.end();
 });

@@ -1,6 +1,4 @@
-// examples/sqlite, on the Node.js that TEST_NEW_NODE names, or on this one if it has node:sqlite.
 import { cpSync, writeFileSync } from 'node:fs';
-import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { root } from '../support/root.ts';
 import { start } from '../support/run-program.ts';
@@ -9,9 +7,6 @@ import { documentedOutput } from './support/documented-output.ts';
 import { readDocument } from './support/fences.ts';
 import { Workplace } from './support/workplace.ts';
 
-const named = process.env['TEST_NEW_NODE'] ?? '';
-const node = named === '' ? process.execPath : named;
-const skip = named === '' && !isBuiltin('node:sqlite') && 'needs node:sqlite: set TEST_NEW_NODE';
 const example = readDocument('examples/sqlite/notes.js');
 
 /** Returns a function that runs a program beside the example's files, and resolves to the lines of its output. */
@@ -20,13 +15,13 @@ async function runner(t: Test): Promise<(code: string, status?: number | null) =
   cpSync(path.join(root, 'examples/sqlite'), dir, { recursive: true });
   return async (code, status = 0) => {
     writeFileSync(path.join(dir, 'program.mjs'), code);
-    const result = await start(node, ['program.mjs'], { cwd: dir }).finished;
+    const result = await start(process.execPath, ['program.mjs'], { cwd: dir }).finished;
     t.equal(result.code, status, result.stderr);
     return result.stdout.trimEnd().split('\n');
   };
 }
 
-t.test('each replica has each row once after a crash and after a clean restart', { skip }, async (t) => {
+t.test('each replica has each row once after a crash and after a clean restart', async (t) => {
   const run = await runner(t);
   const beforeClose = (code: string): string => example.replace('await client.close();', `${code}\n$&`);
   const countAll = `for (const node of nodes) {
@@ -39,7 +34,7 @@ t.test('each replica has each row once after a crash and after a clean restart',
   t.strictSame((await run(beforeClose(countAll))).slice(3), ['7', '7', '7']);
 });
 
-t.test('a parameter that a SQL function rejects stops no replica', { skip }, async (t) => {
+t.test('a parameter that a SQL function rejects stops no replica', async (t) => {
   const run = await runner(t);
   const program = example
     .replace('commands: {', "$& addJson: 'INSERT INTO notes (text) VALUES (json(?))',")
@@ -61,7 +56,7 @@ const singleReplica = `${example.slice(0, example.indexOf('const dataDir'))}
   const send = (...command) => print(client.send(command, { timeoutMs: 60_000 }).then(({ rows }) => rows));
   const ask = (...query) => print(client.ask(query, { timeoutMs: 60_000 }));`;
 
-t.test('a second machine in the same workDir does not affect the first', { skip }, async (t) => {
+t.test('a second machine in the same workDir does not affect the first', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     await open(); await send('add', 'a'); machine(); await close();
@@ -69,7 +64,7 @@ t.test('a second machine in the same workDir does not affect the first', { skip 
   t.strictSame(output, ['[{"id":1}]', '[{"notes":1}]']);
 });
 
-t.test('statements leave no state that the log and the snapshot lack', { skip }, async (t) => {
+t.test('statements leave no state that the log and the snapshot lack', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     sql.commands.two = 'SELECT 1; DELETE FROM notes';
@@ -82,7 +77,7 @@ t.test('statements leave no state that the log and the snapshot lack', { skip },
   t.strictSame(output, ['[{"id":1}]', refused, refused, last, last, '[{"notes":1}]']);
 });
 
-t.test('a rejected statement changes nothing and stops no replica', { skip }, async (t) => {
+t.test('a rejected statement changes nothing and stops no replica', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     sql.commands.partial = "INSERT OR FAIL INTO notes (text) VALUES ('a'), (NULL)";
@@ -91,7 +86,7 @@ t.test('a rejected statement changes nothing and stops no replica', { skip }, as
   t.strictSame(output, [...Array<string>(4).fill('BAD_COMMAND'), '[{"id":1}]']);
 });
 
-t.test('a statement that the machine cannot honour is refused at the start', { skip }, async (t) => {
+t.test('a statement that the machine cannot honour is refused at the start', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     for (const step of ['PRAGMA foreign_keys = OFF', 'BEGIN', '-- Nothing to migrate.', undefined]) {
@@ -101,7 +96,7 @@ t.test('a statement that the machine cannot honour is refused at the start', { s
   t.strictSame(output, Array<string>(4).fill('true'));
 });
 
-t.test('a list of statements cannot pass for a repeatable command', { skip }, async (t) => {
+t.test('a list of statements cannot pass for a repeatable command', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     const twice = [sql.commands.add, sql.commands.add];
@@ -113,7 +108,7 @@ t.test('a list of statements cannot pass for a repeatable command', { skip }, as
   t.strictSame(output, ['true', 'BAD_COMMAND', 'BAD_COMMAND', '[{"notes":0}]']);
 });
 
-t.test('a migration keeps child rows, and runs completely, once or not at all', { skip }, async (t) => {
+t.test('a migration keeps child rows, and runs completely, once or not at all', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     sql.schema += '; CREATE TABLE links (note REFERENCES notes ON DELETE CASCADE)';
@@ -135,7 +130,7 @@ t.test('a migration keeps child rows, and runs completely, once or not at all', 
   ]);
 });
 
-t.test('a migration is identified by its name, and refused if its text has changed', { skip }, async (t) => {
+t.test('a migration is identified by its name, and refused if its text has changed', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     const seed = ["INSERT INTO notes (text) VALUES ('a')"];
@@ -151,7 +146,7 @@ t.test('a migration is identified by its name, and refused if its text has chang
 
 t.test(
   'time comes from the log entry, and other nondeterministic functions are refused',
-  { skip },
+
   async (t) => {
     const run = await runner(t);
     const output = await run(`${singleReplica}
@@ -183,7 +178,7 @@ for (const [what, statement] of [
   ['deletes', "'DELETE FROM plain WHERE n = ID'"],
   ['migrates', "['UPDATE plain SET n = ID']"],
 ] as const)
-  t.test(`a replica that ${what} other rows returns another reply`, { skip }, async (t) => {
+  t.test(`a replica that ${what} other rows returns another reply`, async (t) => {
     const run = await runner(t);
     const output = await run(`${singleReplica}
       import { ByteWriter, encodeValue } from 'cordwood/protocol';
@@ -199,7 +194,7 @@ for (const [what, statement] of [
     t.strictSame(output, ['true false']);
   });
 
-t.test('a node detects that its replay stores other rows', { skip }, async (t) => {
+t.test('a node detects that its replay stores other rows', async (t) => {
   const run = await runner(t);
   await run(
     `${singleReplica} await open(); await send('add', 'a'); await ask('count'); process.kill(process.pid, 'SIGKILL');`,
@@ -211,7 +206,7 @@ t.test('a node detects that its replay stores other rows', { skip }, async (t) =
   t.strictSame(output, ['INCOMPATIBLE_VERSION']);
 });
 
-t.test('a rolling upgrade adds a command that clients already send', { skip }, async (t) => {
+t.test('a rolling upgrade adds a command that clients already send', async (t) => {
   const run = await runner(t);
   const output = await run(`${singleReplica}
     import { simulateUpgrade } from 'cordwood/testing';
@@ -230,7 +225,7 @@ t.test('a rolling upgrade adds a command that clients already send', { skip }, a
   t.strictSame(output, ['true true', '[{"id":1}]', '[{"id":2}]']);
 });
 
-t.test('the machine passes a simulation with invalid commands', { skip }, async (t) => {
+t.test('the machine passes a simulation with invalid commands', async (t) => {
   const run = await runner(t);
   const output = await run(`${example.slice(0, example.indexOf('const dataDir'))}
     import { simulate } from 'cordwood/testing';

@@ -8,7 +8,7 @@ import fc from '../support/fast-check.ts';
 const json = fc.jsonValue({ maxDepth: 8 });
 
 t.test('JSON that was stored is returned as the same JSON', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(json, (value) => {
       // -0 has a JSON text of its own, which JSON.stringify does not use.
       t.strictSame(JSON.parse(jsonOf(encodeValue(value))), JSON.parse(JSON.stringify(value)));
@@ -49,7 +49,7 @@ t.test('values that JavaScript cannot represent are shown, too', async (t) => {
 });
 
 t.test('the items of an array are separated correctly', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(json, { maxLength: 40 }), (values) => {
       const items = arrayItems(encodeValue(values));
       t.strictSame(

@@ -22,7 +22,7 @@ t.test('addresses can be parsed in all their forms', async (t) => {
   for (const bad of ['', 'host', 'host:', ':80', 'host:65536', 'host:-1', '::1:80', 'a b:80', 'host:8o']) {
     t.throws(() => parseAddress(bad), RangeError, bad);
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.ipV4(), fc.ipV6()), fc.nat(65_535), (host, port) => {
       t.strictSame(parseAddress(formatAddress(host, port)), { host, port });
     }),

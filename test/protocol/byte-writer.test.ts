@@ -6,7 +6,7 @@ import fc from '../support/fast-check.ts';
 import { safe } from './support/arbitraries.ts';
 
 t.test('integers are read back unchanged, even if the buffer has grown in between', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 0, max: 0xff }),
       fc.integer({ min: 0, max: 0xffff }),
@@ -39,7 +39,7 @@ t.test('a u64 above 2^53 − 1 from another writer is recognised as too large', 
 });
 
 t.test('any number of bytes can be copied from any kind of array', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(fc.uint8Array({ maxLength: 100 }), fc.uint8Array({ minLength: 500, maxLength: 2000 })),
       fc.nat(2000),

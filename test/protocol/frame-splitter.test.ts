@@ -28,7 +28,7 @@ function cut(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
 t.test('the frames are the same, however the stream is divided into chunks', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(frames, fc.array(fc.nat(), { maxLength: 40 }), (all, cuts) => {
       const splitter = new FrameSplitter(MAX);
       const seen: string[] = [];
@@ -43,7 +43,7 @@ t.test('the frames are the same, however the stream is divided into chunks', asy
 });
 
 t.test('every run begins at a frame, and all runs together are the stream', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(frames, fc.array(fc.nat(), { maxLength: 10 }), (all, cuts) => {
       const stream = Buffer.concat(all);
       const splitter = new FrameSplitter(MAX);

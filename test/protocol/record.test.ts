@@ -43,7 +43,7 @@ function wholeRecord(buffer: Uint8Array, at: number, end: number): RecordHeader 
 }
 
 t.test('checksums are equal to those of zlib, computed at once or in parts', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), fc.nat(), (bytes, cut) => {
       const at = cut % (bytes.length + 1);
       t.equal(crcOf(bytes, 0, bytes.length), crc32(bytes));
@@ -53,7 +53,7 @@ t.test('checksums are equal to those of zlib, computed at once or in parts', asy
 });
 
 t.test('a record is read back unchanged, at any offset', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(records, fc.nat(20), (record, at) => {
       const bytes = lay(record);
       t.equal(bytes.length % 8, 0);

@@ -23,7 +23,7 @@ t.test('clients that continue sending take turns, and their end is noticed', asy
   void Promise.all(ends).then(() => (isOver = true));
   let most = 0;
   for (let before = accepted.map(({ bytesRead }) => bytesRead); !isOver;) {
-    await new Promise(setImmediate);
+    await new Promise((resolve) => setImmediate(resolve));
     const now = accepted.map(({ bytesRead }) => bytesRead);
     most = Math.max(most, ...now.map((bytes, i) => bytes - before[i]!));
     before = now;
@@ -41,14 +41,14 @@ t.test('a connection that closes while it waits for its turn is left alone', asy
   const waiting = new RoundQueue();
   discardInput(accepted, waiting);
   dialled.write(Buffer.alloc(SENT_BYTES));
-  while (waiting.waiting === 0) await new Promise(setImmediate);
+  while (waiting.waiting === 0) await new Promise((resolve) => setImmediate(resolve));
   accepted.destroy();
-  while (waiting.waiting > 0) await new Promise(setImmediate);
+  while (waiting.waiting > 0) await new Promise((resolve) => setImmediate(resolve));
   t.ok(accepted.destroyed);
 });
 
 /** Lets all callbacks of `setImmediate` run that are due, which is one turn of the event loop. */
-const turn = (): Promise<void> => new Promise(setImmediate);
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 t.test('a single new connection is read in the same turn', async (t) => {
   const queue = new RoundQueue();

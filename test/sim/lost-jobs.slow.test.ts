@@ -101,6 +101,7 @@ t.test('a lost failed job does not end a worker with onFailed', async (t) => {
   await cluster.saveAll();
   t.equal(rotJob(cluster.leader, lost), 1);
   await t.rejects(cluster.one(queue.job(lost)), { code: 'DATA_LOST' });
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
   const warned = once(process, 'warning');
   const done: unknown[] = [];
   const worker = queue.work(({ value }) => void done.push(value), {

@@ -1,5 +1,5 @@
 // A cache that stops working fails no other test. It only makes each of their processes start more slowly.
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from '../support/tap.ts';
@@ -33,18 +33,3 @@ t.test('the cache of a bundle is kept until V8 rejects it, and then replaced', a
   t.strictSame(await load(), [cache]);
   t.strictSame(await load(), [cache], 'V8 accepts the new cache');
 });
-
-t.test(
-  'a startup snapshot is built once for each set of flags',
-  { skip: Reflect.get(process.config.variables, 'node_use_node_snapshot') === true && 'Node has its own' },
-  async (t) => {
-    const { startupSnapshot } = await import(toolUrl('node-flags.mjs'));
-    const directory = testDir(t);
-    const [flag] = startupSnapshot(directory, []);
-    const blob = flag.replace('--snapshot-blob=', '');
-    writeFileSync(blob, 'of an earlier run');
-    t.strictSame(startupSnapshot(directory, []), [flag]);
-    t.ok(readFileSync(blob, 'utf8') === 'of an earlier run');
-    t.strictNotSame(startupSnapshot(directory, ['--no-flush-bytecode']), [flag]);
-  },
-);

@@ -50,7 +50,7 @@ export async function runPipelineLoad(
       }
       socket.write(Buffer.concat(requests));
     };
-    socket.on('data', (data) => {
+    socket.on('data', (data: Buffer) => {
       const chunk: Buffer = rest === null ? data : Buffer.concat([rest, data]);
       const nowMs = performance.now();
       let at = 0;

@@ -46,7 +46,7 @@ function callsOn(socket: Socket): (...words: string[]) => Promise<Buffer> {
   socket.on('error', (error) => {
     for (const { reject } of waiting.splice(0)) reject(error);
   });
-  socket.on('data', (bytes) => {
+  socket.on('data', (bytes: Buffer) => {
     rest = rest.length === 0 ? bytes : Buffer.concat([rest, bytes]);
     let at = 0;
     for (let end: number; (end = replyEnd(rest, at)) !== -1; at = end) {

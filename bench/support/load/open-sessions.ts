@@ -16,7 +16,7 @@ export async function openSessions(address: string, count: number): Promise<void
   const done = new Promise<void>((resolve, reject) => {
     socket.on('error', reject);
     socket.on('close', () => reject(new Error('the node closed the connection')));
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       splitter.push(chunk, (bytes, start) => {
         if (bytes[start + 4] === Kind.response && ++answered === count) resolve();
       });

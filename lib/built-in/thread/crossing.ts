@@ -29,7 +29,7 @@ export function pack(value: unknown, lend: (lent: Lent) => number, parents: read
   const path = [...parents, value];
   const inner = (item: unknown): unknown => pack(item, lend, path);
   if (Array.isArray(value)) return value.map(inner);
-  if (!types.isNativeError(value) && !(value instanceof Error)) return mapValues(value, inner);
+  if (!Error.isError(value) && !(value instanceof Error)) return mapValues(value, inner);
   const { name, message, stack, cause } = value;
   const all = Object.assign({ name, message, stack }, value, cause === undefined ? {} : { cause });
   return { [MARK]: 'error', isOurs: CordwoodError.is(value), fields: mapValues(all, inner) } satisfies Marked;

@@ -1,10 +1,9 @@
-import { types } from 'node:util';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 
 /** Returns why a call cannot be made if writing its body failed with `error`. */
 export function unwritable(error: unknown): Error {
   if (error instanceof TypeError || error instanceof RangeError) return fromCaller(badArgument(error));
-  return fromCaller(types.isNativeError(error) ? error : new Error(String(error), { cause: error }));
+  return fromCaller(Error.isError(error) ? error : new Error(String(error), { cause: error }));
 }
 
 /** No call passes through more frames of this package. */

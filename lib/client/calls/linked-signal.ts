@@ -4,8 +4,8 @@ import { type AbortListener, forgetAbort, listenForAbort } from './abort-signals
 export const TIME_UP: Error = new Error('the time limit was reached');
 
 /**
- * A signal that aborts with its source, or on request. It replaces `AbortSignal.any`, which leaks in Node 20: the result
- * is never collected while it has a listener, even after the abort, and a source keeps a record of every result.
+ * A signal that aborts with its source, or on request. Unlike a result of `AbortSignal.any`, it can be detached, so a
+ * long-lived source keeps nothing of it.
  *
  * The owner must call `abort` or `unlink` when it has finished.
  */

@@ -101,7 +101,7 @@ async function listenOnSocket(
       'Dapr needs a Unix socket, which Node lacks on Windows: run this in WSL',
     );
   try {
-    // Node 20 cuts a longer path short without an error, and listens where nobody will look.
+    // The error of `listen` would not say that the path is too long.
     if (Buffer.byteLength(file) > MAX_SOCKET_PATH_BYTES)
       throw new Error(`the path of a socket can have at most ${MAX_SOCKET_PATH_BYTES} bytes`);
     await mkdir(path.dirname(file), { recursive: true });

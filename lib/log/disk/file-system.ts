@@ -8,7 +8,6 @@ const XFS = 0x58465342;
 const BTRFS = 0x9123683e;
 const TMPFS = 0x01021994;
 const OVERLAY = 0x794c7630;
-const FUSE = 0x65735546;
 
 const DIRECT_SYNC: ReadonlySet<number> = new Set([EXT, XFS, BTRFS, TMPFS]);
 
@@ -35,22 +34,11 @@ export function honoursOpenFlags(directory: string): boolean {
 
 /** Free and total space on the file system that holds `directory`. */
 export function spaceOf(directory: string): DiskSpace {
-  const stats: fs.StatsFs & { readonly frsize?: number } = fs.statfsSync(directory);
-  const unit = stats.frsize ?? blockBytes(stats, directory);
+  // Blocks are counted in `frsize`. With FUSE, `bsize` may be the preferred write size instead.
+  const stats = fs.statfsSync(directory);
   // File systems without a limit, such as Amazon's EFS, report 2^63 bytes. Other nodes refuse a number above 2^53 − 1.
-  const bytesOf = (blocks: number): number => Math.min(blocks * unit, Number.MAX_SAFE_INTEGER);
+  const bytesOf = (blocks: number): number => Math.min(blocks * stats.frsize, Number.MAX_SAFE_INTEGER);
   return { freeBytes: bytesOf(stats.bavail), totalBytes: bytesOf(stats.blocks) };
-}
-
-/**
- * The unit in which statfs counts blocks, for versions of Node that do not report it (before Node 24). Usually it is
- * `bsize`. FUSE passes on what a program reports, and there `bsize` may be the preferred write size instead: 1 MiB for
- * a shared macOS folder whose blocks have 4 KiB. The smaller of the two sizes is used, so that a full disk is noticed;
- * if it is too small, the node merely becomes careful early.
- */
-function blockBytes({ type, bsize }: fs.StatsFs, directory: string): number {
-  const isCertain = process.platform !== 'linux' || (type !== FUSE && type !== OVERLAY);
-  return isCertain ? bsize : Math.min(bsize, fs.statSync(directory).blksize);
 }
 
 /** The directory in which the overlay file system that holds `directory` stores writes; null: not known. */

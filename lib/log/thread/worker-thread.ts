@@ -203,7 +203,8 @@ function newPool(name: WorkerName, filename: string, flags: ThreadFlags, isOnTri
   });
   return {
     prepare: () => threads.run(null, { name: 'prepareThread' }) as Promise<void>,
-    run: (task, port) => threads.run({ ...task, port }, { transferList: [port] }) as Promise<void>,
+    // Piscina derives the type of this list from the wrong overload of `postMessage`.
+    run: (task, port) => threads.run({ ...task, port }, { transferList: [port] as never }) as Promise<void>,
     died,
     destroy: () => threads.destroy(),
   };

@@ -78,7 +78,7 @@ function tightestCgroup(read: Read): { readonly limitBytes: number; readonly fil
 export function heapLimitBytes(): number {
   const totalBytes = getHeapStatistics().heap_size_limit || Infinity;
   const flags = processFlags();
-  const oldBytes = oldGenerationBytes(totalBytes, flags, Number.parseInt(process.versions.v8, 10));
+  const oldBytes = oldGenerationBytes(totalBytes, flags);
   // Only the worker threads of Node have this limit. V8's flag overrides it, although Node still reports it.
   if (/-max[-_]old[-_]space[-_]size(?:[-_]percentage)?[= ]"?[1-9]/.test(flags)) return oldBytes;
   const ofWorker = (threads as Partial<typeof threads>).resourceLimits?.maxOldGenerationSizeMb ?? Infinity;
@@ -97,9 +97,9 @@ function processFlags(): string {
 
 /**
  * Returns how much of V8's heap limit is for long-lived objects. V8 reports only the sum with the young generation, which
- * holds no data for long. That takes three semi-spaces: up to 48 MiB before V8 13 (Node 24), and up to 192 MiB since.
+ * holds no data for long. That takes three semi-spaces of up to 64 MiB each.
  */
-export function oldGenerationBytes(totalBytes: number, flags: string, v8Major: number): number {
+export function oldGenerationBytes(totalBytes: number, flags: string): number {
   const bytesOf = (name: string): number => {
     const given = [...flags.replaceAll('_', '-').matchAll(new RegExp(`-${name}[= ]"?(\\d+)`, 'g'))];
     return Number(given.at(-1)?.[1] ?? 0) * MIB;
@@ -109,7 +109,7 @@ export function oldGenerationBytes(totalBytes: number, flags: string, v8Major: n
   // V8 rounds a semi-space up to a power of two.
   const given = 3 * 2 ** Math.ceil(Math.log2(bytesOf('max-semi-space-size')));
   if (given > 0 && given < totalBytes) return totalBytes - given;
-  const largest = (v8Major >= 13 ? 192 : 48) * MIB;
+  const largest = 192 * MIB;
   // Unless the old generation alone was resized, V8 makes the young one a small share of it.
   const isResized = bytesOf('max-old-space-size-percentage') > 0 && largest < totalBytes;
   return totalBytes - (isResized ? largest : Math.min(largest, totalBytes / 5));

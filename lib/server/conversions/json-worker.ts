@@ -42,9 +42,7 @@ export type JsonAnswer = { readonly id: number } & (
  * @throws TypeError if the bytes are not valid in that encoding; RangeError if Node does not know the encoding
  */
 function recode(bytes: Uint8Array, label: string): Uint8Array {
-  const decoder = new TextDecoder(label, { fatal: true });
-  // Except in a stream, Node 20 decodes windows-1252 as ISO 8859-1, which has no euro sign.
-  return Buffer.from(decoder.decode(bytes, { stream: true }) + decoder.decode());
+  return Buffer.from(new TextDecoder(label, { fatal: true }).decode(bytes));
 }
 
 function serve(port: MessagePort): void {

@@ -9,10 +9,10 @@ const KEYS = 300;
 /** With such long keys, the tree has three levels. */
 const keyOf = (n: number): Buffer => Buffer.from(String(n).padStart(400, '0'));
 
-t.test('cursors and seeks pass the empty leaves that stay beside bad pages', (t) => {
+t.test('cursors and seeks pass the empty leaves that stay beside bad pages', async () => {
   const number = fc.nat(KEYS);
   const step = fc.tuple(fc.constantFrom('delete', 'delete', 'set', 'pack'), number, number, number, number);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 3 }),
       fc.array(step, { minLength: 5, maxLength: 12 }),
@@ -60,5 +60,4 @@ t.test('cursors and seeks pass the empty leaves that stay beside bad pages', (t)
     ),
     { numRuns: 60 },
   );
-  t.end();
 });

@@ -68,8 +68,8 @@ function linearizable(left: readonly Op[], stack: readonly string[]): boolean {
 
 const times = fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { minLength: 1, maxLength: 8 });
 
-t.test('what a stack did is linearizable', (t) => {
-  fc.assert(
+t.test('what a stack did is linearizable', async () => {
+  await fc.assert(
     fc.property(fc.array(sketch, { minLength: 1, maxLength: 60 }), times, (sketches, at) => {
       const ops = play(sketches, at);
       const history = new History();
@@ -78,13 +78,12 @@ t.test('what a stack did is linearizable', (t) => {
     }),
     { numRuns: 300 },
   );
-  t.end();
 });
 
-t.test('a wrong answer is found exactly where no order explains it', (t) => {
+t.test('a wrong answer is found exactly where no order explains it', async (t) => {
   let wrong = 0;
   const damage = fc.record({ at: fc.nat(), to: fc.nat(), shift: fc.integer({ min: -1, max: 1 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(sketch, { minLength: 2, maxLength: 6 }),
       times,
@@ -114,7 +113,6 @@ t.test('a wrong answer is found exactly where no order explains it', (t) => {
     { numRuns: 1500 },
   );
   t.ok(wrong > 50, `${wrong} histories were wrong`);
-  t.end();
 });
 
 t.test('the verdict agrees with brute force when an operation is moved, refused or misreported', (t) => {

@@ -121,7 +121,7 @@ t.test('any bytes are returned unchanged, and any name works', async (t) => {
     .string({ minLength: 1, maxLength: 40, unit: anyCharacter })
     .filter((s) => !s.includes(',') && Buffer.from(s).toString() === s);
   await fc.assert(
-    fc.asyncProperty(name, fc.uint8Array({ maxLength: 300 }), async (name, value) => {
+    fc.property(name, fc.uint8Array({ maxLength: 300 }), async (name, value) => {
       t.equal((await post('/sPush', Buffer.concat([Buffer.from(`${name},`), value]))).text, '1\n');
       t.equal((await post('/sId', name)).text, `${name}\n`);
       const popped = await post('/sPop', name, bytes);

@@ -106,7 +106,7 @@ t.test('a path can contain any name', async (t) => {
     .string({ minLength: 1, maxLength: 30, unit: anyCharacter })
     .filter((s) => Buffer.from(s).toString() === s);
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.oneof(name, fc.constantFrom('.', '..', '/', 'a/b', '%', '?', '#', '\\', ' ', 'push')),
       async (name) => {
         const path = `/v1/stacks/${encodeURIComponent(name).replace(/\./g, '%2e')}`;

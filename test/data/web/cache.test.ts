@@ -100,6 +100,7 @@ t.test('a slow load does not replace a newer value that has been evicted', async
 
 t.test('a value that cannot be stored is returned all the same', async (t) => {
   const cache = client.cache('odd', { ttlMs: 600_000 });
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
   const warned = once(process, 'warning');
   for (const value of [new Map([[1, 2]]), Buffer.alloc(20 << 20)])
     t.ok((await cache.fetch('a', () => value)) === value);

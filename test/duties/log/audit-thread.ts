@@ -63,7 +63,7 @@ async function bundle(outdir: string, bug: PlantedBug | undefined): Promise<void
     bundle: true,
     format: 'esm',
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     packages: 'external',
     logLevel: 'silent',
     plugins: [

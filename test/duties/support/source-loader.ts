@@ -62,6 +62,6 @@ export class SourceLoader<Exports> {
 
 function compile(filename: string, source: string): Body {
   const define = { 'import.meta': 'importMeta' };
-  const { code } = transformSync(source, { loader: 'ts', format: 'cjs', target: 'node20', define });
+  const { code } = transformSync(source, { loader: 'ts', format: 'cjs', target: 'node26', define });
   return compileFunction(`'use strict';${code}`, ['module', 'require', 'importMeta'], { filename }) as Body;
 }

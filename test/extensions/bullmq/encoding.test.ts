@@ -27,7 +27,7 @@ t.test('keys', async (t) => {
     assert.equal(textOf(encoding.listKey(queue, List.failed, id)), `5${name}\0${id}`);
     assert.equal(textOf(encoding.lastEventKey(queue)), `${name}\0${sortable(eventMs)}${sortable(events)}`);
   });
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 200 }));
+  await t.resolves(fc.assert(property, { numRuns: 200 }));
   t.equal(
     encoding.jobKey(new QueueRecord('q'), 'a\0b'),
     null,
@@ -43,7 +43,7 @@ t.test('queues', async (t) => {
     encoding.decodeQueue(encoding.encodeQueue(queue), back);
     assert.deepStrictEqual(back, queue);
   });
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 200 }));
+  await t.resolves(fc.assert(property, { numRuns: 200 }));
 });
 
 t.test('events', async (t) => {
@@ -59,7 +59,7 @@ t.test('events', async (t) => {
     assert.equal(encoding.storeRun(table as unknown as ByteCollection<string>, 'key', run), json.length);
     assert.deepStrictEqual(stored, [...encodeValue(json)]);
   });
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 300 }));
+  await t.resolves(fc.assert(property, { numRuns: 300 }));
 });
 
 t.test('a job is found by its key, whichever part of that is the name of its queue', async (t) => {

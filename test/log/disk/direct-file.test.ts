@@ -19,7 +19,7 @@ const made = (length: number): Uint8Array => new Uint8Array(length).fill((filler
 
 t.test('consecutive writes are complete, and followed by less than a page of zeros', async (t) => {
   const file = path.join(testDir(t), 'log');
-  fc.assert(
+  await fc.assert(
     fc.property(pieces, fc.boolean(), fc.boolean(), (writes, reopens, syncs) => {
       fs.rmSync(file, { force: true });
       const disk = new NodeDisk();
@@ -88,7 +88,7 @@ t.test('files that are written and read in any order do not mix their content', 
     what: fc.constantFrom('write', 'write', 'write', 'read', 'cut'),
     length: fc.oneof(fc.integer({ min: 1, max: 300 }), bytes),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const disk = new NodeDisk();
       const files = [0, 1, 2].map((which) => {
@@ -148,7 +148,7 @@ t.test('a read returns the written bytes, wherever it begins and ends', async (t
     length: fc.nat(1_500_000),
     offset: fc.nat(9),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(place, ({ from, length, offset }) => {
       const into = Buffer.alloc(offset + length, 0xee);
       const wanted = content.subarray(from, from + length);

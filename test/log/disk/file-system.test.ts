@@ -116,19 +116,8 @@ t.test('an overlay is judged by its upper layer', { skip: process.platform !== '
 
 t.test('blocks are counted with their actual size', { skip: process.platform !== 'linux' }, async (t) => {
   const directory = testDir(t);
-  const { blksize } = fs.statSync(directory);
-  const numbers = { bsize: 1 << 20, blocks: 1000, bavail: 500 };
-  let said: Partial<fs.StatsFs> & { frsize?: number } = { ...numbers, type: FUSE };
-  pretend(t, () => said);
-  t.strictSame(spaceOf(directory), { freeBytes: 500 * blksize, totalBytes: 1000 * blksize }, 'the safe side');
-  said = { ...numbers, type: FUSE, frsize: 512 };
-  t.strictSame(
-    spaceOf(directory),
-    { freeBytes: 500 * 512, totalBytes: 1000 * 512 },
-    'what Node says from 24 on',
-  );
-  said = { ...numbers, type: 0x6969 };
-  t.strictSame(spaceOf(directory), { freeBytes: 500 << 20, totalBytes: 1000 << 20 }, 'NFS has one size only');
+  pretend(t, () => ({ type: FUSE, bsize: 1 << 20, frsize: 512, blocks: 1000, bavail: 500 }));
+  t.strictSame(spaceOf(directory), { freeBytes: 500 * 512, totalBytes: 1000 * 512 });
 });
 
 t.test('the space of a file system without a limit can be reported to other nodes', async (t) => {

@@ -73,7 +73,7 @@ t.test('replacing a small file leaves the old one or the new one', async (t) => 
 
 t.test('partial writes and reads are completed', async (t) => {
   const parts = fc.array(fc.uint8Array({ maxLength: 40 }), { minLength: 1, maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(parts, fc.integer({ min: 1, max: 9 }), (buffers, limit) => {
       const disk = make();
       disk.onCall = () => limit;

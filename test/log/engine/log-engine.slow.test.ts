@@ -113,7 +113,7 @@ function live(seed: number, lives: number): string[] {
 
 t.test('after any crash, the log is an earlier one with everything acknowledged', async (t) => {
   const seeds = fc.integer({ min: 0, max: 0x7fffffff });
-  fc.assert(
+  await fc.assert(
     fc.property(seeds, (seed) => {
       const problems = live(seed, 12);
       if (problems.length > 0) throw new Error(problems.join('\n'));

@@ -7,7 +7,7 @@ import { entry, open, writeOf } from '../support/log-model.ts';
 t.test('entries that fit are read into the given memory, with the same result', async (t) => {
   const bodies = fc.array(fc.integer({ min: 0, max: 3000 }), { minLength: 5, maxLength: 60 });
   let inside = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       bodies,
       fc.integer({ min: 1, max: 6 }),

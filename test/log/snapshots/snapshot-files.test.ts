@@ -60,7 +60,7 @@ function digestOf(whole: Buffer): string {
 t.test('content is read back as written, whatever the size of the pieces', async (t) => {
   const sizes = fc.constantFrom(0, 1, 1000, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES);
   const pieces = fc.constantFrom(1000, 65_536, CHUNK_BYTES, 2 * CHUNK_BYTES + 5);
-  fc.assert(
+  await fc.assert(
     fc.property(sizes, pieces, pieces, (bytes, writeStep, readStep) => {
       const { disk, files } = make();
       const whole = content(bytes, bytes);

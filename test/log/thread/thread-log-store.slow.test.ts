@@ -283,7 +283,9 @@ t.test('no buffer is detached, because V8 would recompile all code to a slower f
   await close();
   const calls = given();
   t.ok(calls.length > 5);
-  const buffers = calls.flatMap(({ args }) => args[1] ?? []).filter((one) => one instanceof ArrayBuffer);
+  const buffers = calls
+    .flatMap(({ args }) => (args[1] ?? []) as unknown[])
+    .filter((one) => one instanceof ArrayBuffer);
   t.strictSame(buffers, []);
 });
 

@@ -51,7 +51,7 @@ for (const [name, itemOf] of Object.entries(ITEMS))
 
 t.test('no bytes exceed the stated factor, or make the estimate throw', async (t) => {
   const costly = fc.constantFrom(0x80, 0x81, 0x91, 0x00, 0xc4, 0xd4, 0xdd, 0xdf, 0xa3, 0xef, 0xbb, 0xbf);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(costly, fc.nat(255)), { maxLength: 200, size: 'max' }), (list) => {
       return decodedSize(Uint8Array.from(list), 0, list.length) <= MAX_DECODED_PER_BYTE * list.length;
     }),

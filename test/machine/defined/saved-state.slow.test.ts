@@ -49,7 +49,7 @@ t.test('all other values in a state with escapes are restored unchanged, too', a
       noNullPrototype: true,
     }),
   }));
-  fc.assert(
+  await fc.assert(
     fc.property(state, (value) => {
       deepStrictEqual(decodeState(encodeState(value)), value);
       deepStrictEqual(decodeState(encodeSaved(value)), value);

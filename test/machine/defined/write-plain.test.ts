@@ -35,7 +35,7 @@ t.test('whatever is written is what the general encoders write', async (t) => {
     for (const encode of [encodeValue, encodeResult, encodeAnswer])
       assert.deepStrictEqual([...out.buffer.subarray(1, out.position)], isPlain ? [...encode(value)] : []);
   });
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 400 }));
+  await t.resolves(fc.assert(property, { numRuns: 400 }));
   t.ok(written > 200);
   const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
   const sixteen = Object.fromEntries(Array.from({ length: 16 }, (_, n) => [`k${n}`, n || undefined]));

@@ -296,7 +296,7 @@ t.test('after a session has ended within a batch, its later commands in the batc
 
 t.test('random commands run once and are answered consistently until confirmed', async () => {
   const step = fc.record({ ahead: fc.integer({ min: -40, max: 6 }), kept: fc.nat(30), kind: fc.nat(9) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 300 }), (steps) => {
       const state = fresh();
       const session = open(state);
@@ -366,7 +366,7 @@ t.test('commands in one entry fare as they do in an entry each, also at the limi
     maxSessionBytes: fc.constantFrom(1, 5000, 1 << 20),
     maxAnswerBytes: fc.constantFrom(1, 9000, 1 << 20),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 30, maxLength: 80 }), limits, (steps, limits) => {
       const states = [fresh(limits), fresh(limits)];
       const [ids] = states.map((state) => [open(state, undefined, 2 ** 40), open(state)]);

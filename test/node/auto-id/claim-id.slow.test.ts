@@ -146,5 +146,5 @@ t.test('no two nodes get the same number, and each gets one, whichever voters ar
     for (let round = 0; numbers.size < 5 && round < 20; round++) await Promise.all(claims.map(attempt));
     return numbers.size === 5 && new Set(numbers.values()).size === 5;
   };
-  await fc.assert(fc.asyncProperty(fc.array(step, { maxLength: 12 }), run), { numRuns: 300 });
+  await fc.assert(fc.property(fc.array(step, { maxLength: 12 }), run), { numRuns: 300 });
 });

@@ -128,7 +128,7 @@ t.test('a node that leads right after its start uses the median of all clocks', 
 
 t.test('the cluster clock never goes back, and stays close to real time', async (t) => {
   const steps = fc.array(fc.record({ ms: fc.nat(10_000), step: fc.integer({ min: -1e7, max: 1e7 }) }));
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const clocks = new Clocks();
       const clock = new ClusterClock(clocks.runtime, 0);

@@ -161,7 +161,7 @@ t.test('data never counts as complete if the missing nodes could have committed 
   const base = surviving(testDir(t), 'a', { nodeId: 1 });
   const sets = fc.uniqueArray(fc.integer({ min: 1, max: 7 }), { minLength: 1, maxLength: 7 });
   const joint = fc.oneof(fc.constant<number[]>([]), sets);
-  fc.assert(
+  await fc.assert(
     fc.property(sets, joint, sets, (voters, outgoing, here) => {
       const survivors = here.map((nodeId) =>
         Object.create(base, {

@@ -5,7 +5,6 @@ import {
   aboutCertificates,
   logDaily,
   aboutOptionalPeerTls,
-  oldTlsText,
 } from '../../../lib/node/peers/security-findings.ts';
 import { aboutClientName, aboutPlainClientPort } from '../../../lib/server/client-port-findings.ts';
 import type { Finding } from '../../../lib/util/finding.ts';
@@ -143,11 +142,4 @@ t.test('findings are logged at once and repeatedly', async (t) => {
     t.teardown(() => clearInterval(alive));
   });
   t.strictSame(lines.slice(0, 4), ['warn', 'info', 'warn', 'info']);
-});
-
-t.test('versions of Node.js with faulty TLS are recognised', (t) => {
-  for (const old of ['v20.20.0', 'v22.22.9', 'v23.11.0', 'v24.16.1'])
-    t.match(oldTlsText(old), /22\.23, 24\.17/, old);
-  for (const good of ['v22.23.0', 'v24.17.0', 'v26.0.0']) t.equal(oldTlsText(good), null, good);
-  t.end();
 });

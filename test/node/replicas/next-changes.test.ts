@@ -121,6 +121,6 @@ t.test('no change costs a majority, removes a node that answers, or lets the lis
       );
     },
   );
-  fc.assert(property, { numRuns: 5000 });
+  await fc.assert(property, { numRuns: 5000 });
   t.ok(changes > 500, `${changes} changes were checked`);
 });

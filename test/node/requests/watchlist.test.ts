@@ -13,7 +13,7 @@ const step = fc.record({
 });
 
 t.test('a review checks exactly the items whose topic has changed or whose time has come', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
       const state = { appliedIndex: 0, topics: new Topics() };
       const list = new Watchlist<{ name: Buffer | null; dueMs: number }>(state);

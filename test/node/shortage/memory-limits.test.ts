@@ -41,15 +41,13 @@ t.test('in cgroup v1, the limit of an ancestor counts even if a container cannot
 });
 
 t.test('the young generation does not count as room for data', async (t) => {
-  const old = (totalMib: number, flags: string, v8: number): number =>
-    oldGenerationBytes(totalMib * MIB, flags, v8) / MIB;
-  t.equal(old(4144, '', 11), 4096);
-  t.equal(old(4288, '', 13), 4096);
-  t.equal(old(320, '--max-old-space-size=128', 13), 128);
-  t.equal(old(320, '--max-old-space-size=999 --max_old_space_size=128', 13), 128, 'the last flag counts');
-  t.equal(old(704, '--max-semi-space-size=50', 11), 512);
-  t.equal(old(320, '--max-old-space-size-percentage=5', 13), 128);
-  t.ok(old(259, '', 13) > 200 && old(259, '', 13) <= 256, 'a small container has a small young generation');
+  const old = (totalMib: number, flags: string): number => oldGenerationBytes(totalMib * MIB, flags) / MIB;
+  t.equal(old(4288, ''), 4096);
+  t.equal(old(320, '--max-old-space-size=128'), 128);
+  t.equal(old(320, '--max-old-space-size=999 --max_old_space_size=128'), 128, 'the last flag counts');
+  t.equal(old(704, '--max-semi-space-size=50'), 512);
+  t.equal(old(320, '--max-old-space-size-percentage=5'), 128);
+  t.ok(old(259, '') > 200 && old(259, '') <= 256, 'a small container has a small young generation');
 });
 
 t.test('what counts is what the kernel cannot reclaim, in the group that has the limit', async (t) => {

@@ -25,7 +25,7 @@ const requestId = fc.integer({ min: 0, max: 0xffffffff });
 const body = fc.uint8Array({ maxLength: 100 });
 
 t.test('write frames are decoded unchanged, also between others', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       requestId,
       safe(1),
@@ -122,7 +122,7 @@ t.test('invalid fields are reported before anything is replicated', async (t) =>
 });
 
 t.test('every sequence of bytes gets a status', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       t.ok(
         [Status.ok, Status.malformed, Status.unsupported].includes(
@@ -149,7 +149,7 @@ t.test('frames from a node are decoded unchanged', async (t) => {
     maxFrameBytes: safe(1),
     maxWindow: safe(1),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(welcomes, fc.string(), requestId, body, (welcome, message, id, bytes) => {
       const hello = written((out) => codec.encodeWelcome(out, welcome));
       t.strictSame(codec.decodeWelcome(hello, 0, hello.length), welcome);

@@ -36,7 +36,7 @@ const { value } = fc.letrec((tie) => ({
 }));
 
 t.test('every value is decoded unchanged, and its encoding contains nothing else', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(value, fc.nat(5), (v, at) => {
       const bytes = encodeValue(v);
       const buffer = new Uint8Array(at + bytes.length + 3).fill(0xc1);
@@ -238,7 +238,7 @@ t.test('malicious bytes are refused quickly and with little memory', async (t) =
 });
 
 t.test('random bytes give a value or a PROTOCOL_ERROR', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       const end = skipValue(bytes, 0, bytes.length);
       try {

@@ -38,7 +38,7 @@ t.test('the values that programs store are read in one pass', async (t) => {
     ),
   }));
   const property = fc.property(plain, (value) => assert.deepEqual(read(encodeValue(value)), value));
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 100 }));
+  await t.resolves(fc.assert(property, { numRuns: 100 }));
 });
 
 t.test('the reader either declines a value or agrees with the library', async (t) => {

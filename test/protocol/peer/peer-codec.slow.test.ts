@@ -33,7 +33,7 @@ function encodeAppend({ message, records }: AppendWithRecords): Uint8Array {
 const decode = (bytes: Uint8Array): Message => decodeMessage(bytes, 0, bytes.length);
 
 t.test('every message is decoded unchanged, at any offset', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(smallMessages, fc.nat(30), (message, at) => {
       const frame = encode(message);
       t.equal(nextFrameEnd(frame, 0, frame.length, 1 << 20), frame.length);
@@ -47,7 +47,7 @@ t.test('every message is decoded unchanged, at any offset', async (t) => {
 });
 
 t.test('an append is decoded with the metadata of its records', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(appends, (append) => {
       const frame = encodeAppend(append);
       const decoded = decode(frame) as Append;
@@ -61,7 +61,7 @@ t.test('an append is decoded with the metadata of its records', async (t) => {
 
 t.test('any damage causes a PROTOCOL_ERROR and nothing else', async (t) => {
   const anyFrame = fc.oneof(smallMessages.map(encode), appends.map(encodeAppend));
-  fc.assert(
+  await fc.assert(
     fc.property(anyFrame.chain(damaged), (bytes) => {
       t.throws(() => decode(bytes), { code: 'PROTOCOL_ERROR' });
     }),
@@ -71,7 +71,7 @@ t.test('any damage causes a PROTOCOL_ERROR and nothing else', async (t) => {
 
 t.test('random frames with correct checksums give a message or a PROTOCOL_ERROR', async (t) => {
   let understood = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...Object.values(PeerKind)),
       fc.nat(3),

@@ -61,7 +61,7 @@ const acks = plainRecord({
 });
 
 t.test('forwarded runs and snapshot frames are decoded unchanged', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       token,
       fc.uint8Array({ maxLength: 300 }),
@@ -141,7 +141,7 @@ t.test('damage in any frame causes a CordwoodError', async (t) => {
   ];
   for (const [frame, decode] of frames) {
     decode(frame);
-    fc.assert(
+    await fc.assert(
       fc.property(damaged(frame), (bytes) => {
         t.throws(() => decode(bytes), { code: 'PROTOCOL_ERROR' });
       }),

@@ -24,7 +24,7 @@ async function linesIn(chunks: Iterable<Buffer>): Promise<[number, Line][]> {
 t.test('every value survives, also if a JSON tool rewrites the line', async (t) => {
   const survives = (value: Uint8Array): boolean =>
     [lineOf(value), JSON.stringify(JSON.parse(lineOf(value)))].every((line) => valueIn(line).equals(value));
-  t.doesNotThrow(() => fc.assert(fc.property(anyValue, survives), { numRuns: 3000 }));
+  await t.resolves(fc.assert(fc.property(anyValue, survives), { numRuns: 3000 }));
   t.ok(survives(Buffer.from(`${'8101'.repeat(64)}d40700`, 'hex')), 'the deepest value');
 });
 

@@ -21,7 +21,7 @@ const SEED = Number(process.env['PROPERTY_SEED'] ?? 1);
 const NAMESPACES = ['default', 'shop'];
 const DAY_MS = 86_400_000;
 const below = randomFrom(SEED);
-const values = fc.sample(anyValue, { seed: SEED, numRuns: 500 });
+const values = await fc.sample(anyValue, { seed: SEED, numRuns: 500 });
 const anyOne = (): Uint8Array => values[below(values.length)]!;
 const maybe = <T>(value: T): T | undefined => (below(3) === 0 ? value : undefined);
 const hex = (value: unknown): string => Buffer.from(value as Uint8Array).toString('hex');

@@ -55,7 +55,7 @@ t.test('the result for any bytes is final, and comes after a limited number of b
     fc.constantFrom('GET', '\r', '\r\nOPTIO', 'POS', 'PRI * HTT', '\x16', 'CONNECT'),
     bytes,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(
         bytes,

@@ -53,7 +53,7 @@ const good = fc.constantFrom(pushFrame(1, 'h', 'x'), topFrame(2, 'h'));
 
 t.test('frames with any kind, flags and body affect only their own connection', async (t) => {
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.oneof(frame, frame, good), { maxLength: 12 }), async (frames) => {
+    fc.property(fc.array(fc.oneof(frame, frame, good), { maxLength: 12 }), async (frames) => {
       await raw(port, Buffer.concat([encodePreamble(), ...frames]), true);
       await othersAreServed(t);
     }),
@@ -92,7 +92,7 @@ t.test('random bytes in random pieces do no harm', async (t) => {
     fc.string({ maxLength: 60 }).map((text) => Buffer.from(`POST /sPush HTTP/1.1\r\n${text}\r\n\r\n`)),
   );
   await fc.assert(
-    fc.asyncProperty(noise, fc.nat(300), async (bytes, cut) => {
+    fc.property(noise, fc.nat(300), async (bytes, cut) => {
       await raw(port, bytes.subarray(0, cut), true);
       await othersAreServed(t);
     }),

@@ -95,7 +95,7 @@ async function assertResp(reply: RespReply, wanted: Buffer, version: 2 | 3): Pro
 
 t.test('RESP has a bulk string for each value, in lists and in records', async () => {
   await fc.assert(
-    fc.asyncProperty(values, fc.nat(9), async (all, cut) => {
+    fc.property(values, fc.nat(9), async (all, cut) => {
       const parts = [arrayOf(all.slice(0, cut)), arrayOf(all.slice(cut))];
       const wanted = bytesOf(`*${all.length}\r\n`, ...all.map(bulkOf));
       await assertResp(new ValueList(parts), wanted, 2);
@@ -117,7 +117,7 @@ t.test('HTTP and the command write the JSON or the text of each value', async ()
   const range = requestOf(Stacks.range, { name: 's' }, 'http');
   const pop = requestOf(Stacks.pop, { name: 's', count: 2 }, 'http');
   await fc.assert(
-    fc.asyncProperty(values, async (all) => {
+    fc.property(values, async (all) => {
       const list = arrayOf(all);
       const json = `[${all.map(jsonOf).join()}]`;
       const escaped = linesOf(all, (value) => oneLine(utf8Of(valueBytes(value))));
@@ -150,7 +150,7 @@ t.test('HTTP and the command write the JSON or the text of each value', async ()
 
 t.test('texts and dates have the JSON that JavaScript gives them', async () => {
   const around1970 = fc.integer({ min: -2e8, max: 2e8 }).map((ms) => new Date(ms));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(text, date, around1970), (value) =>
       assertSame(jsonOf(encodeValue(value)), bytesOf(JSON.stringify(value)), 'the JSON'),
     ),
@@ -170,7 +170,7 @@ t.test('an LPUSH of many words sends the command that its operation declares', a
       { minLength: 2 },
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(words, { minLength: 2, maxLength: 3 }), (pushes) => {
       const parser = new RespParser(4 << 20);
       const run = new PushRun(parser);

@@ -39,7 +39,7 @@ function isWide(value: number): boolean {
 }
 
 t.test('JSON text is stored as the same bytes as the result of JSON.parse', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(anything, (text) => Buffer.from(encodeValue(JSON.parse(text))).equals(encode(text))),
     { numRuns: 500 },
   );
@@ -66,7 +66,7 @@ t.test('exactly the texts that JSON.parse accepts are accepted', async (t) => {
     'nul',
   ];
   const odd = fc.array(fc.constantFrom(...pieces, ' ', '\f', '\u0001', '\ufeff', 'ü'), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(odd, (parts) => {
       const text = parts.join('');
       let parsed: unknown = SyntaxError;

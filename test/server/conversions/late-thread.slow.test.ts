@@ -12,6 +12,7 @@ t.test('a thread that could not start is started for the next large text', async
   };
   const here = await readJson(text, 8).finally(() => (realpathSync.native = native));
   let threads = 0;
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
   void once(process, 'worker').then(() => threads++);
   t.ok(Buffer.from((await readJson(text, 8)).bytes).equals(here.bytes));
   t.equal(threads, 1);

@@ -94,7 +94,7 @@ t.test('invalid data after the request gets no answer in the middle of a backup'
   const socket = connect(server.port, server.host);
   socket.write('GET /v1/admin/backup HTTP/1.1\r\nHost: localhost\r\n\r\n');
   const chunks: Buffer[] = [];
-  socket.on('data', (chunk) => chunks.push(chunk));
+  socket.on('data', (chunk: Buffer) => chunks.push(chunk));
   await once(socket, 'data');
   await new Promise((resolve) => socket.write('\0\x01\r\n\r\n', resolve));
   // A round trip through the same server: the rubbish has been read by then.

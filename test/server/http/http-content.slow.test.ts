@@ -28,9 +28,8 @@ t.test('a compressed body is stored uncompressed', async (t) => {
     ['br', brotliCompressSync],
     ['identity', (bytes) => bytes],
     ['deflate, gzip', (bytes) => gzipSync(deflateSync(bytes))],
+    ['zstd', zlib.zstdCompressSync],
   ];
-  const { zstdCompressSync } = zlib as { zstdCompressSync?: (bytes: Uint8Array) => Uint8Array };
-  if (zstdCompressSync !== undefined) codings.push(['zstd', zstdCompressSync]);
   for (const [coding, compress] of codings) {
     const headers = { 'content-encoding': coding };
     t.equal(await pushed(compress(text), { ...headers, 'content-type': TEXT }), text.toString(), coding);

@@ -33,14 +33,14 @@ function begin(memory: InputMemory, bytes: number, maxWaitMs = FOR_EVER_MS) {
 t.test('the limit is never exceeded, and every request gets its turn', async (t) => {
   const sizes = fc.array(fc.integer({ min: 1, max: 8 }), { minLength: 1, maxLength: 40 });
   await fc.assert(
-    fc.asyncProperty(sizes, fc.infiniteStream(fc.nat()), async (bodies, dice) => {
+    fc.property(sizes, fc.iterator(fc.nat(), { minLength: Infinity }), async (bodies, dice) => {
       const max = 1_000 * KIB;
       const memory = new InputMemory(max, FOR_EVER_MS);
       const open = bodies.map((chunks) => ({ chunks, ...begin(memory, chunks * 60 * KIB), waits: false }));
       while (open.length > 0) {
         const ready = open.filter((one) => !one.waits);
         if (ready.length === 0 || memory.bytes > max) return false;
-        const one = ready[dice.next().value % ready.length]!;
+        const one = ready[dice.next().value! % ready.length]!;
         if (one.chunks-- > 0) {
           const wait = one.reserve(60 * KIB);
           one.waits = wait !== null;

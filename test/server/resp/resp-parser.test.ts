@@ -18,7 +18,7 @@ function read(...chunks: (string | Uint8Array)[]): string[][] {
 t.test('commands are the same however the bytes are cut', async (t) => {
   const word = fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes));
   const commands = fc.array(fc.oneof(fc.array(word, { minLength: 1, maxLength: 5 }), fc.constant(null)));
-  fc.assert(
+  await fc.assert(
     fc.property(commands, fc.array(fc.integer({ min: 1, max: 90 }), { minLength: 1 }), (given, sizes) => {
       const bytes = Buffer.concat(given.map((one) => (one ? encode(...one) : Buffer.from('\r\ntop a\n'))));
       const chunks = [];

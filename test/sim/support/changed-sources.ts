@@ -22,7 +22,7 @@ export async function loadChanged<Exports>(
     bundle: true,
     format: 'esm',
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     packages: 'external',
     logLevel: 'silent',
     // Test files are imported only for their effects.

@@ -115,7 +115,7 @@ function bruteForce(ops: readonly Op[]): boolean {
   return go(ops, model.initial);
 }
 
-t.test('the result is the same as with all possible orders', (t) => {
+t.test('the result is the same as with all possible orders', async (t) => {
   const call = fc.record({
     kind: fc.constantFrom('push' as const, 'pop' as const, 'top' as const, 'size' as const),
     callMs: fc.nat(12),
@@ -137,7 +137,7 @@ t.test('the result is the same as with all possible orders', (t) => {
     }),
   );
   let good = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(history, (ops) => {
       const expected = bruteForce(ops);
       if (expected) good++;
@@ -146,7 +146,6 @@ t.test('the result is the same as with all possible orders', (t) => {
     { numRuns: 3000 },
   );
   t.ok(good > 100, `${good} of them were linearizable`);
-  t.end();
 });
 
 t.test('a long correct history with many clients is decided quickly', (t) => {

@@ -110,7 +110,7 @@ export function frame(text: string): Uint8Array {
 export async function conversation(port: number, first: Uint8Array | string): Promise<Buffer> {
   const socket = connect(port, '127.0.0.1');
   const chunks: Buffer[] = [];
-  socket.on('data', (chunk) => chunks.push(chunk));
+  socket.on('data', (chunk: Buffer) => chunks.push(chunk));
   socket.on('error', () => {});
   socket.write(first);
   await new Promise((resolve) => socket.on('close', resolve));

@@ -57,7 +57,7 @@ class Tamperer {
   }
 
   #join(from: Socket, to: Socket): void {
-    from.once('data', (first) => {
+    from.once('data', (first: Buffer) => {
       const isEncrypted = first[0] === TLS_HANDSHAKE;
       this.seen[isEncrypted ? 'encrypted' : 'plain']++;
       if (isEncrypted && this.#cutsTls) {

@@ -18,8 +18,7 @@ let watched = 0;
 /**
  * What the function of a transaction does besides using `tx`, and would do again in each attempt.
  *
- * It is watched only from the second attempt on. Before Node.js 24, `AsyncLocalStorage` slows down every promise of the
- * process, and a first attempt repeats nothing.
+ * It is watched only from the second attempt on, because a first attempt repeats nothing.
  */
 export class SideEffects {
   /** Why the transaction must fail, even if its function catches this; null if it need not. */
@@ -81,9 +80,7 @@ export class SideEffects {
   unwatch(): void {
     if (!this.#isWatched) return;
     this.#isWatched = false;
-    if (--watched > 0) return;
-    commandWatch.watcher = null;
-    current.disable();
+    if (--watched === 0) commandWatch.watcher = null;
   }
 
   /**

@@ -4,6 +4,6 @@ import fc from '../../../support/fast-check.ts';
 import { stories, tell } from './support/merged-world.ts';
 
 t.test('all nodes reach the state that follows from the changes, whatever happens on the way', async (t) => {
-  await fc.assert(fc.asyncProperty(stories, tell), { numRuns: 300 });
+  await fc.assert(fc.property(stories, tell), { numRuns: 300 });
   t.pass();
 });

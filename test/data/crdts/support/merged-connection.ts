@@ -34,7 +34,7 @@ export class MergedConnection {
     const [host, port] = address.split(':') as [string, string];
     this.#socket = connect(Number(port), host);
     this.#socket.write(encodePreamble(CLIENT_MAGIC, PROTOCOL_VERSION, PROTOCOL_VERSION));
-    this.#socket.on('data', (chunk) => {
+    this.#socket.on('data', (chunk: Buffer) => {
       this.#take(chunk);
     });
     this.#socket.on('error', () => undefined);

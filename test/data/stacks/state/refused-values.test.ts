@@ -33,7 +33,7 @@ t.test('a stack accepts exactly the values that can be decoded when they are pop
     .map(([depth, innermost]) => [...new Array<number>(depth).fill(0x91), ...innermost]);
   const bytesOfValue = fc.oneof(fc.array(any, { minLength: 1, maxLength: 20 }), deep);
   const machine = new StackMachine();
-  fc.assert(
+  await fc.assert(
     fc.property(bytesOfValue, (raw) => {
       const bytes = Uint8Array.from(raw);
       const push = Uint8Array.of(0x93, StackOp.push, 0xa1, 0x73, ...bytes);

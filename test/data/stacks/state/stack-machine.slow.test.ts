@@ -371,7 +371,7 @@ t.test('arbitrary bytes never cause an exception or change other stacks', async 
     [0x93],
   );
   const out = new ByteWriter(64);
-  fc.assert(
+  await fc.assert(
     fc.property(start, fc.uint8Array({ maxLength: 40 }), (head, tail) => {
       const bytes = Buffer.concat([
         Uint8Array.of(1, 2, 3),

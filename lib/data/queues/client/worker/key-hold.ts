@@ -30,8 +30,8 @@ export async function holdKeys(
   const renewals = keyed.map((job) =>
     setInterval(() => void job.extend().catch(() => undefined), job.leaseMs / RENEWALS).unref(),
   );
-  let end!: () => void;
-  const ended = new Promise<void>((resolve) => (end = resolve));
+  const { promise: ended, resolve }: PromiseWithResolvers<void> = Promise.withResolvers();
+  const end = (): void => resolve();
   const bound = new MovableTimer(
     clusterId,
     Math.min(Math.max(LIMITS * limitMs, SHORTEST_MS), LONGEST_MS),

@@ -4,11 +4,6 @@ import type { Step } from './step.ts';
 
 /** A branch calls the `run` of the code around it, so only its context tells whose step that is. */
 const current = new AsyncLocalStorage<Branch | undefined>();
-/**
- * How many replays use `current`. Before Node.js 24, `AsyncLocalStorage` slows down every promise of the
- * process. So it is on only while this is above 0.
- */
-let users = 0;
 
 /** How far the losers of a decided race have come. */
 export class Past {
@@ -90,7 +85,6 @@ export class Branches {
   }
 
   enter<Result>(branch: Branch, code: () => Result): Result {
-    if (!this.#isUsed) users++;
     this.#isUsed = true;
     return current.run(branch, code);
   }
@@ -101,7 +95,6 @@ export class Branches {
   }
 
   close(): void {
-    if (this.#isUsed && --users === 0) current.disable();
     this.#isUsed = false;
   }
 }

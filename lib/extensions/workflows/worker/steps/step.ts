@@ -40,18 +40,16 @@ export function pendingResult<Result>(outcomeOf: (record: StepRecord) => Result)
   promise: Promise<Result>;
   handOver: Step['handOver'];
 } {
-  let handOver!: Step['handOver'];
-  const promise = new Promise<Result>((resolve, reject) => {
-    handOver = (ended) => {
-      try {
-        resolve(outcomeOf(ended));
-      } catch (error) {
-        // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
-        promise.catch(() => undefined);
-        reject(error instanceof Error ? error : new Error(String(error)));
-      }
-    };
-  });
+  const { promise, resolve, reject } = Promise.withResolvers<Result>();
+  const handOver: Step['handOver'] = (ended) => {
+    try {
+      resolve(outcomeOf(ended));
+    } catch (error) {
+      // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
+      promise.catch(() => undefined);
+      reject(error instanceof Error ? error : new Error(String(error)));
+    }
+  };
   return { promise, handOver };
 }
 

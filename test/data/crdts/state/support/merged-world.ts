@@ -221,5 +221,5 @@ export async function tell([steps, recentBytes]: readonly [readonly Step[], numb
 
 /** Tells some stories that follow from a seed. */
 export async function mergedChaos(seed: number): Promise<void> {
-  for (const story of fc.sample(stories, { seed, numRuns: 20 })) await tell(story);
+  for (const story of await fc.sample(stories, { seed, numRuns: 20 })) await tell(story);
 }
