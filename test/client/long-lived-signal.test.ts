@@ -6,11 +6,18 @@ import t from '../support/tap.ts';
 
 /** What a signal retains: its listeners, and the record that `AbortSignal.any` keeps of derived signals. */
 function retainedBy(signal: AbortSignal): unknown[] {
-  const records = Object.getOwnPropertySymbols(signal).filter(
-    (key) => key.description === 'kDependantSignals',
+  const key = Object.getOwnPropertySymbols(signal).find(
+    ({ description }) => description === 'kDependantSignals',
   );
+  const records = (Reflect.get(signal, key!) ?? []) as Iterable<unknown>;
   return [...getEventListeners(signal, 'abort'), ...records];
 }
+
+t.test('a derived signal counts as retained', async (t) => {
+  const { signal } = new AbortController();
+  AbortSignal.any([signal]).addEventListener('abort', () => undefined);
+  t.equal(retainedBy(signal).length, 1);
+});
 
 const ITERATORS: Record<string, (client: Client, signal: AbortSignal) => AsyncGenerator<unknown, void>> = {
   watch: (client, signal) => client.map('m').watch('', { initial: true, progress: true, signal }),

@@ -6,7 +6,7 @@ import { TEXT } from '../routes/content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../routes/http-reply.ts';
 import { type Route, shownPath } from '../routes/http-routes.ts';
 import { toPage, wantsPage } from '../ui/page-routes.ts';
-import { loadOnce } from '../load-once.ts';
+import { loadOnce, requireAhead } from '../load-once.ts';
 import { describeServer, describeMachine, describeNode } from '../metrics/describe-metrics.ts';
 import type { ServerCounts } from '../metrics/server-counts.ts';
 import type { DataType } from '../../operations/data-type.ts';
@@ -159,6 +159,7 @@ export const loadPrometheus: () => Promise<typeof import('../metrics/prometheus-
   async () => {
     loadHalfOfPromClient();
     await setImmediate();
+    requireAhead('prom-client');
     return import('../metrics/prometheus-text.ts');
   },
 );

@@ -122,7 +122,7 @@ t.test('blocks are counted with their actual size', { skip: process.platform !==
 
 t.test('the space of a file system without a limit can be reported to other nodes', async (t) => {
   const directory = testDir(t);
-  pretend(t, () => ({ type: 0x6969, bsize: 1 << 20, blocks: 2 ** 43, bavail: 2 ** 43 }));
+  pretend(t, () => ({ type: 0x6969, bsize: 1 << 20, frsize: 1 << 20, blocks: 2 ** 43, bavail: 2 ** 43 }));
   const { freeBytes } = spaceOf(directory);
   const room = { volumeId: 0, diskRefusesCaches: false, memoryRefusesCaches: false };
   const report = {
