@@ -277,6 +277,8 @@ function textOf(key: string | number): string {
 function methodsForNamespaces(store: KeyvCordwood, client: Client): object {
   const has = async (key: string): Promise<boolean> => (await store.get(key)) !== undefined;
   return {
+    // Without this, Keyv 6 reads the keys of `getMany` and `hasMany` one at a time.
+    getMany: (keys: readonly string[]) => inBatches(keys, (key) => store.get(key)),
     has,
     hasMany: (keys: readonly string[]) => inBatches(keys, has),
     setMany: (entries: readonly { key: string; value: unknown; ttl?: number }[]) => {

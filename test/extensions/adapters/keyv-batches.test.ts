@@ -1,4 +1,5 @@
 // @shares-process
+import { Keyv } from 'keyv';
 import t from '../../support/tap.ts';
 import { KeyvCordwood } from '../../../lib/extensions/adapters/keyv.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
@@ -6,13 +7,12 @@ import { startTestNode } from '../../../lib/testing/index.ts';
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 t.test('drain waits for all batches of a call, and for the writes behind it', async (t) => {
-  const store = Object.assign(new KeyvCordwood(client, { maxBytes: 1e9 }), { namespace: 'batches' });
-  // Keyv 6 reads this property, and then finds `setMany`.
-  Reflect.get(store, 'capabilities');
-  const { setMany } = store as unknown as { setMany: (entries: object[]) => Promise<unknown> };
+  const store = new KeyvCordwood(client, { maxBytes: 1e9 });
+  // Keyv's own `setMany` awaits its hooks first, so `drain` could not know of the call yet.
+  const adapter = new Keyv(store, { namespace: 'batches' }).store;
   const keys = Array.from({ length: 3001 }, (_, i) => String(i));
   const calls = {
-    setMany: () => setMany(keys.map((key) => ({ key, value: 1 }))),
+    setMany: () => adapter.setMany(keys.map((key) => ({ key, value: 1 }))),
     deleteMany: () => store.deleteMany(keys),
     clear: () => Promise.all([store.set('a', 1), store.clear(), store.set('b', 1)]),
   };

@@ -1,18 +1,23 @@
 // @shares-process
-import { Keyv } from 'keyv';
+import { Keyv as Keyv6 } from 'keyv';
+import { Keyv as Keyv5 } from 'keyv-oldest';
 import t from '../../support/tap.ts';
 import { KeyvCordwood, type KeyvCordwoodOptions } from '../../../lib/extensions/adapters/keyv.ts';
 import { Client } from '../../../lib/index.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
+import { KEYV_VERSIONS } from './keyv-versions.ts';
 
-const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
+const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const PAGE = 'x'.repeat(1000);
 const DAY_MS = 86_400_000;
 
-/** Keyv 6 does not run on Node 20, so this does what it does to a store before the first call. */
-function underKeyv6(options?: KeyvCordwoodOptions, owner = client): KeyvCordwood {
-  const store = new KeyvCordwood(owner, options);
-  Reflect.get(store, 'capabilities');
+/** Returns a store that an instance of Keyv 6 has received. */
+function underKeyv6(namespace?: string, options?: KeyvCordwoodOptions, owner = client): KeyvCordwood {
+  return giveTo(new KeyvCordwood(owner, options), namespace);
+}
+
+function giveTo(store: KeyvCordwood, namespace: string | undefined): KeyvCordwood {
+  new Keyv6(store, namespace === undefined ? {} : { namespace });
   return store;
 }
 
@@ -32,25 +37,15 @@ for (const maxStalenessMs of [0, 60_000])
     }
   });
 
-t.test('maxBytes applies to one namespace', async (t) => {
-  const [pages, users] = ['pages', 'users'].map(
-    (namespace) => new Keyv(new KeyvCordwood(client, { maxBytes: 2500 }), { namespace }),
-  );
-  await users!.set('a', PAGE);
-  for (const key of 'abc') await pages!.set(key, PAGE);
-  t.strictSame([await pages!.has(['a', 'b', 'c']), await users!.has('a')], [[false, true, true], true]);
-  t.throws(() => new KeyvCordwood(client, { maxBytes: -1 }), { code: 'BAD_OPTION' });
-});
-
 t.test('under Keyv 6, a cache without a namespace deletes no durable entry of another store', async (t) => {
   const warnings = t.capture(process, 'emitWarning');
-  const cache = underKeyv6({ maxBytes: 1e6 });
+  const cache = underKeyv6(undefined, { maxBytes: 1e6 });
   // With the shared client, this store would suspend the budget of the default namespace in later tests.
   const own = Client.local(node);
   t.teardown(() => own.close());
   for (const [durable, ttlMs] of [
     [underKeyv6(), undefined],
-    [underKeyv6({ cache: false }, own), DAY_MS],
+    [underKeyv6(undefined, { cache: false }, own), DAY_MS],
     [new KeyvCordwood(client), undefined],
   ] as const) {
     await durable.set('user', 'only copy', ttlMs);
@@ -63,15 +58,14 @@ t.test('under Keyv 6, a cache without a namespace deletes no durable entry of an
 });
 
 t.test('under Keyv 6, a cache deletes no durable entry of a store with the same namespace', async (t) => {
-  const cache = Object.assign(underKeyv6({ maxBytes: 1e6 }), { namespace: 'same' });
+  const cache = underKeyv6('same', { maxBytes: 1e6 });
   const own = Client.local(node);
   t.teardown(() => own.close());
   for (const [durable, ttlMs] of [
-    [underKeyv6(), undefined],
-    [underKeyv6({ cache: false }, own), DAY_MS],
+    [underKeyv6('same'), undefined],
+    [underKeyv6('same', { cache: false }, own), DAY_MS],
   ] as const)
     for (const key of ['ann', PAGE]) {
-      durable.namespace = 'same';
       await cache.set(key, 'outdated');
       await durable.set(key, 'only copy', ttlMs);
       t.equal(await cache.get(key), undefined);
@@ -85,33 +79,19 @@ t.test('under Keyv 6, a cache deletes no durable entry of a store with the same 
 
 t.test('a store under Keyv 6 deletes no durable entry of Keyv 5 with the same namespace', async (t) => {
   const namespace = 'versions';
-  const plain = new Keyv(new KeyvCordwood(client), { namespace });
-  const declared = new Keyv(new KeyvCordwood(client, { cache: false }), { namespace, useKeyPrefix: false });
+  const plain = new Keyv5(new KeyvCordwood(client), { namespace });
+  const declared = new Keyv5(new KeyvCordwood(client, { cache: false }), { namespace, useKeyPrefix: false });
   await Promise.all([plain.set('a', 1), plain.set('expiring', 2, DAY_MS), declared.set('b', 3, DAY_MS)]);
-  await Object.assign(underKeyv6(), { namespace }).clear();
+  await underKeyv6(namespace).clear();
   t.strictSame([await plain.get(['a', 'expiring']), await declared.get('b')], [[1, undefined], 3]);
-});
-
-t.test('only a store with cache: false clears the entries that were written with it', async (t) => {
-  const open = (options: KeyvCordwoodOptions): Keyv =>
-    new Keyv(new KeyvCordwood(client, options), { namespace: 'cleared' });
-  const durable = open({ cache: false });
-  await durable.set('user', 'only copy', DAY_MS);
-  for (const cache of [open({}), open({ maxBytes: 1e6 })]) {
-    await open({}).set('page', PAGE);
-    await cache.clear();
-    t.strictSame(await durable.get(['user', 'page']), ['only copy', undefined]);
-  }
-  await durable.clear();
-  t.equal(await durable.get('user'), undefined);
 });
 
 t.test('a budget evicts nothing from a namespace that a store with cache: false uses', async (t) => {
   const options = { namespace: 'mixed' };
   // This entry is from an earlier run of the program, so the durable store is not used before the cache.
   await client.map('keyv:mixed').put('mixed:setting', ['{"value":"only copy"}']);
-  const cache = new Keyv(new KeyvCordwood(client, { maxBytes: 2500 }), options);
-  const durable = new Keyv(new KeyvCordwood(client, { cache: false }), options);
+  const cache = new Keyv5(new KeyvCordwood(client, { maxBytes: 2500 }), options);
+  const durable = new Keyv5(new KeyvCordwood(client, { cache: false }), options);
   const warnings = t.capture(process, 'emitWarning');
   for (const key of 'abc') await cache.set(key, PAGE);
   t.equal(await durable.get('setting'), 'only copy');
@@ -119,8 +99,8 @@ t.test('a budget evicts nothing from a namespace that a store with cache: false 
 });
 
 t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the others', async (t) => {
-  const [plain, limited] = [underKeyv6(), underKeyv6({ maxBytes: 1500 })];
-  const users = Object.assign(underKeyv6(), { namespace: 'users' });
+  const [plain, limited] = [underKeyv6(), underKeyv6(undefined, { maxBytes: 1500 })];
+  const users = underKeyv6('users');
   await plain.set('own', 1);
   for (const key of ['ann', PAGE]) await users.set(key, 1);
   for (const key of 'abc') await limited.set(key, PAGE);
@@ -131,7 +111,7 @@ t.test('under Keyv 6, the default namespace neither clears, lists nor evicts the
 });
 
 t.test('the budget of the default namespace of Keyv 5 evicts nothing from those of Keyv 6', async (t) => {
-  const others = Object.assign(underKeyv6(), { namespace: 'users' });
+  const others = underKeyv6('users');
   const limited = new KeyvCordwood(client, { maxBytes: 2500 });
   for (const key of ['ann', PAGE]) await others.set(key, 1);
   await new KeyvCordwood(client).set('existing', PAGE);
@@ -157,9 +137,9 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
   t.test(
     `under Keyv 6, replicas with and without maxBytes invalidate each other in ${namespace}`,
     async (t) => {
-      const prefixed = Object.assign(underKeyv6(), { namespace });
-      const limited = Object.assign(underKeyv6({ maxBytes: 1e6 }), { namespace });
-      const unrelated = Object.assign(underKeyv6(), { namespace: 'unrelated' });
+      const prefixed = underKeyv6(namespace);
+      const limited = underKeyv6(namespace, { maxBytes: 1e6 });
+      const unrelated = underKeyv6('unrelated');
       await unrelated.set('k', 1);
       for (const [reader, writer] of [
         [prefixed, limited],
@@ -182,9 +162,7 @@ for (const namespace of [undefined, 'prices', 'keyv', 'a::b'])
   );
 
 t.test('under Keyv 6, clear and iterator cover exactly the keys of their namespace', async (t) => {
-  const inNamespace = (namespace?: string, options?: KeyvCordwoodOptions): KeyvCordwood =>
-    Object.assign(underKeyv6(options), { namespace });
-  const [unnamed, named] = [inNamespace(), inNamespace('shop')];
+  const [unnamed, named] = [underKeyv6(), underKeyv6('shop')];
   const keysOf = async (store: KeyvCordwood): Promise<string[]> => {
     const keys: string[] = [];
     for await (const [key] of store.iterator()) keys.push(key);
@@ -200,17 +178,13 @@ t.test('under Keyv 6, clear and iterator cover exactly the keys of their namespa
   t.strictSame([await unnamed.get('shop::cart'), await named.get('stored')], [undefined, 'value']);
 
   await unnamed.set('shop::cart', 1);
-  await inNamespace('shop', { cache: false }).set('durable', 1);
+  await underKeyv6('shop', { cache: false }).set('durable', 1);
   t.capture(process, 'emitWarning');
   await named.clear();
   t.strictSame([await keysOf(unnamed), await keysOf(named)], [['shop::cart'], ['durable']]);
 });
 
 t.test('under Keyv 6, a store that two namespaces use refuses to mix their keys', async (t) => {
-  const giveTo = (store: KeyvCordwood, namespace: string): KeyvCordwood => {
-    Reflect.get(store, 'capabilities');
-    return Object.assign(store, { namespace });
-  };
   const shared = giveTo(giveTo(new KeyvCordwood(client), 'authors'), 'books');
   await t.rejects(shared.set('1', 'value'), { code: 'BAD_OPTION', message: /one store for each Keyv/ });
   await t.rejects(shared.get('1'), { code: 'BAD_OPTION' });
@@ -239,3 +213,80 @@ t.test('a burst of writes is spread over turns, keeps its order, and is drained'
   t.equal(await client.map('keyv:burst').count(), 2999);
   t.equal(await read, 2998);
 });
+
+for (const { version, open } of KEYV_VERSIONS) {
+  t.test(`Keyv ${version}: maxBytes applies to one namespace`, async (t) => {
+    const [pages, users] = ['pages', 'users'].map((namespace) =>
+      open(new KeyvCordwood(client, { maxBytes: 2500 }), `${namespace} ${version}`),
+    );
+    await users!.set('a', PAGE);
+    for (const key of 'abc') await pages!.set(key, PAGE);
+    t.strictSame([await pages!.has(['a', 'b', 'c']), await users!.has('a')], [[false, true, true], true]);
+    t.throws(() => new KeyvCordwood(client, { maxBytes: -1 }), { code: 'BAD_OPTION' });
+  });
+
+  t.test(
+    `Keyv ${version}: only a store with cache: false clears the entries that were written with it`,
+    async (t) => {
+      const openWith = (options: KeyvCordwoodOptions) =>
+        open(new KeyvCordwood(client, options), `cleared ${version}`);
+      const durable = openWith({ cache: false });
+      await durable.set('user', 'only copy', DAY_MS);
+      for (const cache of [openWith({}), openWith({ maxBytes: 1e6 })]) {
+        // Under Keyv 6, a store with a budget clears only the expiring entries of one without.
+        await openWith({}).set('page', PAGE, version === 6 ? DAY_MS : undefined);
+        await cache.clear();
+        t.strictSame(await durable.get(['user', 'page']), ['only copy', undefined]);
+      }
+      await durable.clear();
+      t.equal(await durable.get('user'), undefined);
+    },
+  );
+
+  for (const maxBytes of [undefined, 1e6])
+    t.test(
+      `Keyv ${version}: batches, lifetimes and the stored layout, with maxBytes ${maxBytes}`,
+      async (t) => {
+        const namespace = `layout-${version}-${maxBytes}`;
+        const keyv = open(new KeyvCordwood(client, { maxBytes }), namespace);
+        await keyv.set('single', 1, DAY_MS);
+        const entries = [
+          { key: 'batched', value: 2, ttl: DAY_MS },
+          { key: 'lasting', value: 3 },
+        ];
+        t.strictSame(await keyv.setMany(entries), [true, true]);
+        const keys = ['single', 'missing', 'batched', 'lasting'];
+        t.strictSame(await keyv.get(keys), [1, undefined, 2, 3]);
+        t.strictSame(await keyv.has(keys), [true, false, true, true]);
+
+        const isShared = version === 6 && maxBytes === undefined;
+        const map = client.map(isShared ? 'keyv:keyv' : `keyv:${namespace}`);
+        const prefix = version === 5 ? `${namespace}:` : isShared ? `${namespace}::` : '';
+        const areStored = () =>
+          Promise.all(keys.map(async (key) => (await map.get(prefix + key)) !== undefined));
+        await clock.advance(DAY_MS - 60_000);
+        t.strictSame(await areStored(), [true, false, true, true]);
+        await clock.advance(120_000);
+        t.strictSame(await areStored(), [false, false, false, true]);
+        t.strictSame(await keyv.deleteMany(['missing', 'lasting']), version === 5 ? true : [false, true]);
+        t.equal(await keyv.has('lasting'), false);
+      },
+    );
+
+  t.test(`Keyv ${version}: the reads of a batch do not wait for each other`, async (t) => {
+    const store = new KeyvCordwood(client);
+    const keyv = open(store, 'concurrent');
+    const get = store.get.bind(store);
+    let [running, most] = [0, 0];
+    store.get = <Value>(key: string) => {
+      most = Math.max(most, ++running);
+      return get<Value>(key).finally(() => running--);
+    };
+    // Keyv 5 itself checks one key at a time in `has`.
+    for (const method of version === 5 ? (['get'] as const) : (['get', 'has'] as const)) {
+      most = 0;
+      await keyv[method](['a', 'b', 'c']);
+      t.equal(most, 3, method);
+    }
+  });
+}

@@ -15,6 +15,7 @@ import { RateLimiterCordwood } from '../../../lib/extensions/adapters/rate-limit
 import { storedKey } from '../../../lib/extensions/adapters/shared.ts';
 import { Client } from '../../../lib/index.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
+import { KEYV_VERSIONS } from './keyv-versions.ts';
 
 const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const KEYS = ['', 'a', 'a\0b', 'ü'.repeat(2000), '\ud83d', '\ud83e', '😀', storedKey('')];
@@ -165,13 +166,20 @@ t.test('a refund counts before the next request', async (t) => {
   await Promise.all(refunds);
 });
 
-t.test('a number is a key, and a value that is too large leaves no stale one', async (t) => {
-  const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'large', useKeyPrefix: false });
-  await keyv.set(42 as never, 'old', 600_000);
-  t.equal(await keyv.get('42'), 'old');
-  t.equal(await keyv.set('42', 'x'.repeat(5_000_000)), false);
-  t.equal(await keyv.get('42'), undefined);
-});
+for (const { version, open } of KEYV_VERSIONS)
+  t.test(
+    `Keyv ${version}: a number is a key, and a value that is too large leaves no stale one`,
+    async (t) => {
+      const keyv = open(new KeyvCordwood(client), `large ${version}`, false);
+      const errors: unknown[] = [];
+      keyv.on('error', (error) => errors.push(error));
+      await keyv.set(42 as never, 'old', 600_000);
+      t.equal(await keyv.get('42'), 'old');
+      t.equal(await keyv.set('42', 'x'.repeat(5_000_000)), false);
+      t.equal(await keyv.get('42'), undefined);
+      t.match(errors, [{ code: 'TOO_LARGE' }]);
+    },
+  );
 
 t.test('a session that is too large is refused, and leaves no stale one', async (t) => {
   const store = new SessionStore({ client, prefix: 'large' });
@@ -210,21 +218,24 @@ t.test('a value that is too large does not delete the value of a later write', a
   }
 });
 
-t.test('Keyv takes any key, value and lifetime', async (t) => {
-  const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'n'.repeat(300), useKeyPrefix: false });
-  const other = new Keyv(new KeyvCordwood(client));
-  await other.set('a', 1);
-  const values = new Map(KEYS.map((key) => [key, { key, bytes: Buffer.from(key) }]));
-  for (const [key, value] of values)
-    t.equal(await keyv.set(key, value, key === 'a' ? 1e18 : 600_000.5), true);
-  const listed = new Map<unknown, unknown>();
-  for await (const [key, value] of keyv.iterator!(undefined)) listed.set(key, value);
-  t.strictSame(listed, values);
-  await clock.advance(600_002);
-  t.strictSame(await keyv.get(['a', '']), [values.get('a'), undefined]);
-  await keyv.clear();
-  t.strictSame([await keyv.has('a'), await other.get('a')], [false, 1]);
-});
+for (const { version, open } of KEYV_VERSIONS)
+  t.test(`Keyv ${version} takes any key, value and lifetime`, async (t) => {
+    const keyv = open(new KeyvCordwood(client), String(version).repeat(300), false);
+    const other = open(new KeyvCordwood(client));
+    await other.set('a', 1);
+    // Keyv 6 itself refuses the empty key.
+    const keys = KEYS.filter((key) => version === 5 || key !== '');
+    const values = new Map(keys.map((key) => [key, { key, bytes: Buffer.from(key) }]));
+    for (const [key, value] of values)
+      t.equal(await keyv.set(key, value, key === 'a' ? 1e18 : 600_000.5), true);
+    const listed = new Map<unknown, unknown>();
+    for await (const [key, value] of keyv.iterator!(undefined)) listed.set(key, value);
+    t.strictSame(listed, values);
+    await clock.advance(600_002);
+    t.strictSame(await keyv.get(['a', '', '😀']), [values.get('a'), undefined, undefined]);
+    await keyv.clear();
+    t.strictSame([await keyv.has('a'), await other.get('a')], [false, 1]);
+  });
 
 t.test('rate-limiter-flexible consumes, rewards and blocks', async (t) => {
   const limiter = new RateLimiterCordwood({
@@ -254,10 +265,15 @@ t.test('rate-limiter-flexible consumes, rewards and blocks', async (t) => {
 t.test('each library learns of a failure in its own way', async (t) => {
   const closed = Client.local(node);
   await closed.close();
-  const keyv = new Keyv(new KeyvCordwood(closed));
-  const errors: unknown[] = [];
-  keyv.on('error', (error) => errors.push(error));
-  t.strictSame([await keyv.get('a'), await keyv.set('a', 1), errors.length], [undefined, false, 2]);
+  for (const { open } of KEYV_VERSIONS) {
+    const keyv = open(new KeyvCordwood(closed));
+    const errors: unknown[] = [];
+    keyv.on('error', (error) => errors.push(error));
+    t.strictSame([await keyv.get('a'), await keyv.set('a', 1), errors.length], [undefined, false, 2]);
+  }
+  const unheard = new Keyv(new KeyvCordwood(closed));
+  for (const call of [() => unheard.get('a'), () => unheard.get(['a', 'b']), () => unheard.set('a', 1)])
+    await t.rejects(call(), { code: 'CLOSED' }, 'Keyv 6 rejects without a listener');
   t.match(await new Promise((done) => void new SessionStore({ client: closed }).get('s', done)), {
     code: 'CLOSED',
   });
