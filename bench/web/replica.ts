@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import express from 'express';
 import { rateLimit, type Store } from 'express-rate-limit';
 import session from 'express-session';
-import { Keyv, type KeyvStoreAdapter } from 'keyv';
+import { Keyv, type KeyvStorageAdapter } from 'keyv';
 import { RateLimitStore } from '../../lib/extensions/adapters/express-rate-limit.ts';
 import { SessionStore } from '../../lib/extensions/adapters/express-session.ts';
 import { KeyvCordwood } from '../../lib/extensions/adapters/keyv.ts';
@@ -25,7 +25,7 @@ export interface Location {
 interface Stores {
   readonly hits?: Store;
   readonly sessions?: session.Store;
-  readonly cache: KeyvStoreAdapter | Map<string, unknown>;
+  readonly cache: KeyvStorageAdapter | KeyvCordwood | Map<string, unknown>;
 }
 
 const KEYS = ['user', 'settings', 'prices'];
@@ -38,8 +38,11 @@ async function onRedis(): Promise<Stores> {
   type Class<Made> = new (options: unknown) => Made;
   const redis = requirePeer('redis') as { createClient(options: object): Connection };
   const Hits = (requirePeer('rate-limit-redis') as { RedisStore: Class<Store> }).RedisStore;
-  const Sessions = (requirePeer('connect-redis') as { RedisStore: Class<session.Store> }).RedisStore;
-  const Cache = (requirePeer('@keyv/redis') as { default: Class<KeyvStoreAdapter> }).default;
+  // Its `exports` have no condition for `require`.
+  const Sessions = (
+    requirePeer('./node_modules/connect-redis/dist/connect-redis.js') as { RedisStore: Class<session.Store> }
+  ).RedisStore;
+  const Cache = (requirePeer('@keyv/redis') as { default: Class<KeyvStorageAdapter> }).default;
   const client = redis.createClient({ url: location.url });
   await client.connect();
   return {

@@ -1,12 +1,12 @@
 // What wiring.ts was before the move.
 import KeyvRedis from '@keyv/redis';
 import { createAdapter } from '@socket.io/redis-adapter';
-import { RedisStore as SessionStore } from 'connect-redis';
 import { Keyv } from 'keyv';
 import { RedisStore as RateLimitStore } from 'rate-limit-redis';
 import { createClient } from 'redis';
 
 export async function connect() {
+  const { RedisStore: SessionStore } = await import('connect-redis'); // CommonJS cannot require it
   const url = process.env.REDIS_URL!;
   const client = await createClient({ url }).connect();
   const subscriber = await client.duplicate().connect();

@@ -13,10 +13,12 @@ import { pause, until } from '../../support/until.ts';
 import { install, modules, open, scratch } from './support/example-project.ts';
 
 const NEST =
-  `@nestjs/common@11 @nestjs/core@11 @nestjs/platform-express@11 @nestjs/platform-socket.io@11 @nestjs/websockets@11
-  @nestjs/bullmq@11 @nestjs/cache-manager@3 cache-manager@7 keyv@5 reflect-metadata@0 rxjs@7 bullmq@6 express-session@1
-  express-rate-limit@8 typescript@5 @types/express@5 @types/express-session@1 @types/node@20
-  ioredis@5 redis@5 connect-redis@9 rate-limit-redis@4 @keyv/redis@5 @socket.io/redis-adapter@8`.split(/\s+/);
+  `@nestjs/common@12 @nestjs/core@12 @nestjs/platform-express@12 @nestjs/platform-socket.io@12 @nestjs/websockets@12
+  @nestjs/bullmq@12 @nestjs/cache-manager@12 cache-manager@7 keyv@6 reflect-metadata@0 rxjs@7 bullmq@6 express-session@1
+  express-rate-limit@8 typescript@7 @types/express@5 @types/express-session@1 @types/node@26
+  ioredis@6 redis@6 connect-redis@11 rate-limit-redis@6 @keyv/redis@6 @socket.io/redis-adapter@8`.split(
+    /\s+/,
+  );
 /** A built checkout of an earlier release, from which the app is upgraded. */
 const EARLIER = process.env['EARLIER_CHECKOUT'];
 const LONG = { timeout: 600_000 };
@@ -126,16 +128,16 @@ async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv, earlie
 }
 
 t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async (t) => {
-  install(
-    'vitest@3',
-    'keyv@5',
-    '@keyv/test-suite@2',
-    'fastify@5',
-    '@fastify/cookie@11',
-    '@fastify/session@11',
-    'express-session@1',
-  );
+  install('vitest@5', 'fastify@5', '@fastify/cookie@11', '@fastify/session@11', 'express-session@1');
   const { dir, node } = open('tests', { NO_COLOR: '1' });
+  // The suite needs Keyv 5, so it cannot be installed beside the packages of the NestJS app.
+  const packages = ['keyv@5', '@keyv/test-suite@2'];
+  const installed = await start(
+    'npm',
+    ['install', '--no-audit', '--no-fund', '--ignore-scripts', ...packages],
+    { cwd: dir },
+  ).finished;
+  t.equal(installed.code, 0, installed.stderr);
   const program = `
     import cookies from '@fastify/cookie';
     import session from '@fastify/session';
