@@ -95,7 +95,7 @@ export class KeyvCordwood extends EventEmitter {
   #lastTarget: Target | null = null;
   #isUnderKeyv6 = false;
   /** The namespace that the store had when a second instance of Keyv 6 received it. */
-  #firstNamespace: string | undefined;
+  #first: { readonly namespace: string | undefined } | null = null;
 
   constructor(client: Client, options: KeyvCordwoodOptions = {}) {
     super();
@@ -125,7 +125,9 @@ export class KeyvCordwood extends EventEmitter {
    * store with `has`, `hasMany` and `setMany`. Otherwise it prefixes the keys, and `clear` could not tell whose a key is.
    */
   get capabilities(): undefined {
-    if (this.#isUnderKeyv6) this.#firstNamespace ??= this.namespace;
+    // An instance without a namespace leaves no trace but its listener.
+    const isInUse = this.namespace !== undefined || this.listenerCount('error') > 0;
+    if (this.#isUnderKeyv6 && isInUse) this.#first ??= { namespace: this.namespace };
     this.#isUnderKeyv6 = true;
     Object.assign(this, methodsForNamespaces(this, this.#client));
     return undefined;
@@ -142,7 +144,7 @@ export class KeyvCordwood extends EventEmitter {
     if (Object.hasOwn(this, 'capabilities'))
       throw badOption('capabilities', 'must not be replaced: without it, namespaces would clear each other');
     // Keyv 6 passes keys without a prefix, so both instances would use the entries of the later namespace.
-    if ((this.#firstNamespace ?? namespace) !== namespace)
+    if (this.#first !== null && this.#first.namespace !== namespace)
       throw badOption('store', 'cannot serve two namespaces: create one store for each Keyv instance');
     const name = this.#mapName;
     if (this.#disposable === 'none') this.#declareDurable(name);

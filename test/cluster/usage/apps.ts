@@ -25,7 +25,7 @@ function testPlace(t: Test): string {
 
 t.setTimeout(900_000);
 t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
-  install('jest@30', 'vitest@3');
+  install('jest@30', 'vitest@5');
   const { dir, node } = open('tests', { NO_COLOR: '1' });
   fs.renameSync(path.join(dir, 'mails.vitest.js'), path.join(dir, 'mails.test.js'));
   const vitest = await node(path.join(modules, 'vitest/vitest.mjs'), 'run', '--testTimeout=60000');
@@ -64,7 +64,7 @@ t.test('webpack', { timeout: 300_000 }, async (t) => {
 });
 
 t.test('Rollup, with its plugin for CommonJS', { timeout: 300_000 }, async (t) => {
-  install('rollup@4', '@rollup/plugin-node-resolve@16', '@rollup/plugin-commonjs@28');
+  install('rollup@5', '@rollup/plugin-node-resolve@16', '@rollup/plugin-commonjs@29');
   const { dir, node } = open('tests');
   const program = `
     import { RaftNode, Client as Same } from 'cordwood';
@@ -237,7 +237,7 @@ t.test('the web application under PM2: reloaded and killed under load', { timeou
 });
 
 t.test('Next.js', { timeout: 600_000 }, async (t) => {
-  install('next@15', 'react@19', 'react-dom@19');
+  install('next@16', 'react@19', 'react-dom@19');
   const env = { NEXT_TELEMETRY_DISABLED: '1' };
   const { dir, node } = open('next', env);
   const next = path.join(modules, 'next/dist/bin/next');

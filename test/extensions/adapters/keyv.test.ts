@@ -16,7 +16,7 @@ function underKeyv6(namespace?: string, options?: KeyvCordwoodOptions, owner = c
   return giveTo(new KeyvCordwood(owner, options), namespace);
 }
 
-function giveTo(store: KeyvCordwood, namespace: string | undefined): KeyvCordwood {
+function giveTo(store: KeyvCordwood, namespace?: string): KeyvCordwood {
   new Keyv6(store, namespace === undefined ? {} : { namespace });
   return store;
 }
@@ -188,6 +188,14 @@ t.test('under Keyv 6, a store that two namespaces use refuses to mix their keys'
   const shared = giveTo(giveTo(new KeyvCordwood(client), 'authors'), 'books');
   await t.rejects(shared.set('1', 'value'), { code: 'BAD_OPTION', message: /one store for each Keyv/ });
   await t.rejects(shared.get('1'), { code: 'BAD_OPTION' });
+
+  const withDefault = giveTo(new KeyvCordwood(client));
+  await withDefault.set('1', 'of the default namespace');
+  await t.rejects(giveTo(withDefault, 'books').get('1'), { code: 'BAD_OPTION' });
+
+  const inspected = new KeyvCordwood(client);
+  Reflect.get(inspected, 'capabilities');
+  await t.resolves(giveTo(inspected, 'authors').get('1'), 'only an instance of Keyv counts as a user');
 
   const reused = giveTo(giveTo(new KeyvCordwood(client), 'authors'), 'authors');
   await reused.set('1', 'Ann');
