@@ -17,8 +17,8 @@ import {
   NO_CHANGE,
   type SnapshotView,
   type StateMachine,
-  thrownText,
   type TickMeta,
+  thrownText,
 } from '../state-machine.ts';
 import { type CollectionAccess, KeyedCollection } from './collection.ts';
 import { CommandError } from '../faults/command-error.ts';
@@ -308,11 +308,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       if (isExhaustion(error)) throw blame(error, { machine: this, callback });
       noteMistake(this, callback, error, 'request', bytes.subarray(start, end));
       out.position = before;
-      return this.refuse(
-        out,
-        'command',
-        CommandError.is(error) ? error : { message: `The command failed: ${thrownText(error)}` },
-      );
+      if (CommandError.is(error)) return this.refuse(out, 'command', error);
+      return this.refuseFailed(out, `The command failed: ${thrownText(error)}`);
     } finally {
       this.#access.mode = 'none';
       this.#access.onKey = null;

@@ -30,6 +30,19 @@ export function refuseWith(
   return status;
 }
 
+const FAILURE_BYTES = 512;
+
+/**
+ * Cuts or pads the text of an unexpected exception to a fixed number of bytes. V8 rewords its errors between versions
+ * of Node, and the stored response must be equally long on every replica.
+ */
+export function withFixedSize(text: string): string {
+  const bytes = Buffer.alloc(FAILURE_BYTES, ' ');
+  // This writes no partial character.
+  bytes.write(text);
+  return bytes.toString();
+}
+
 /** Answers a condition of a transaction. */
 export function verdict(out: ByteWriter, holds: boolean): number {
   writeNil(out);
@@ -66,6 +79,7 @@ const CORRECTED: readonly (readonly [RegExp, string])[] = [
 /** Returns the sentence for the body of a refusal; undefined if it has none. */
 export function sentenceOf(body: unknown): string | undefined {
   if (typeof body === 'string') {
+    if (body.startsWith('The command failed: ')) return body.trimEnd();
     const correction = CORRECTED.find(([written]) => written.test(body));
     return correction === undefined ? body : body.replace(...correction);
   }
