@@ -1,7 +1,7 @@
 /** The programs that `cordwood lock` and `cordwood queue work` run, on every operating system. */
 import { type ChildProcess, spawnSync, type SpawnOptions } from 'node:child_process';
 import path from 'node:path';
-import spawn from 'cross-spawn';
+import { spawn } from 'cross-spawn';
 
 /** The exit status of a program on Windows that Ctrl-C has ended. */
 const STATUS_CONTROL_C_EXIT = 0xc000013a;
@@ -12,9 +12,8 @@ export function startProgram(file: string, args: readonly string[], options: Spa
 }
 
 /** Whether an `error` event means that the program never ran. Otherwise it could not be signalled, and still runs. */
-export function hasNotStarted(child: ChildProcess, error: NodeJS.ErrnoException): boolean {
-  // On Windows, the process is cmd.exe, which then does not find the program.
-  return child.pid === undefined || error.code === 'ENOENT';
+export function hasNotStarted(child: ChildProcess): boolean {
+  return child.pid === undefined;
 }
 
 /** Returns the signal that has ended a program, given the arguments of its `exit` event. */

@@ -151,6 +151,7 @@ t.test('an invalid command line is refused', async (t) => {
     [['constructor'], /unknown command 'constructor'/],
     [['psuh', 'a', '1'], /unknown command 'psuh' \(did you mean push\?\)/],
     [['push', 'a'], /missing required argument 'value'/],
+    [['pop', 'a', 'secret'], /too many arguments .* but got 2\.$/m],
     [['pop', 'a', '--nope'], /unknown option '--nope'/],
     [['pop', 'a', '--count', 'x'], /--count must be a whole number/],
     [['pop', 'a', '--addr', 'non:sense'], /"non:sense" is not host:port/],

@@ -1,8 +1,8 @@
 // The programs in examples/, each in an empty directory with the package installed.
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
+import { stripTypeScriptTypes } from 'node:module';
 import t, { type Test } from '../support/tap.ts';
-import ts from 'typescript';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';
 import type { Running } from '../support/run-program.ts';
@@ -43,12 +43,10 @@ t.test('the pages about other tools show their examples as they are', async (t) 
   );
 });
 
-/** What runs on every version of Node: examples in TypeScript lose their types, and keep their comments. */
+/** Returns an example as Node runs it: without types, and with its comments. */
 function programOf(file: string): string {
   const code = readDocument(`examples/${file}`);
-  if (!file.endsWith('.ts')) return code;
-  const compilerOptions = { target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.ESNext };
-  return ts.transpileModule(code, { compilerOptions }).outputText;
+  return file.endsWith('.ts') ? stripTypeScriptTypes(code) : code;
 }
 
 async function checkProgram(t: Test, code: string, needs?: string): Promise<void> {

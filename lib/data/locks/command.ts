@@ -148,7 +148,7 @@ async function endOf(child: ChildProcess, file: string, lost: AbortSignal): Prom
   const status = await new Promise<number>((resolve) => {
     child.on('error', (error: NodeJS.ErrnoException) => {
       // A program that may not be sent signals, as under sudo, keeps running and must keep the lock.
-      const isRunning = !hasNotStarted(child, error);
+      const isRunning = !hasNotStarted(child);
       printError(`cannot ${isRunning ? 'stop' : 'run'} ${JSON.stringify(file)}: ${error.message}`);
       if (!isRunning) resolve(error.code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
     });

@@ -191,7 +191,7 @@ export class KeyvCordwood extends EventEmitter {
   async set(key: string, value: unknown, ttlMs?: number): Promise<void> {
     const target = this.#target;
     // As in Redis, half of a surrogate pair becomes U+FFFD. Keyv's own JSON has none.
-    const stored = typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value;
+    const stored = typeof value === 'string' ? value.toWellFormed() : value;
     await this.#own.write(key, () => this.#pacer.run(() => this.#put(target, textOf(key), stored, ttlMs)));
   }
 

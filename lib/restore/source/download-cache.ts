@@ -55,8 +55,8 @@ export class DownloadCache {
 
   async #hasRoom(): Promise<boolean> {
     if (this.#directory === null) return false;
-    const { bavail, bsize } = await fs.statfs(this.#directory);
-    return bavail * bsize > this.#bytes + SPARE_BYTES;
+    const { bavail, frsize } = await fs.statfs(this.#directory);
+    return bavail * frsize > this.#bytes + SPARE_BYTES;
   }
 
   async #keep(name: string, object: Uint8Array): Promise<void> {
