@@ -8,5 +8,5 @@
 export function nodeProblem(version: string): string | null {
   const [major = 0, minor = 0, patch = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
   const runs = (major - 26 || minor - 3 || patch - 1) >= 0;
-  return runs ? null : `Node ${version} is not supported: use Node 26.3.1 or later`;
+  return runs ? null : `Node ${version} is not supported: Cordwood needs Node 26.3.1 or later`;
 }

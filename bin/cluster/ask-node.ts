@@ -40,46 +40,50 @@ export class HttpAsker {
     { headers: given, body }: { readonly headers?: OutgoingHttpHeaders; readonly body?: object | undefined },
   ): Promise<AskedNode> {
     const { host, port } = parseAddress(address);
-    const socket = await this.#connect({ host, port }, timeoutMs);
     const { tls, token } = this.#settings;
-    // Otherwise others on the network could read the token.
-    const isPrivate = tls !== null || isLoopback(socket.remoteAddress ?? '');
-    const headers = { ...given };
+    const socket = tls === null ? dial('client', { host, port }) : await tls.dial({ host, port });
+    // The request must get its socket while that is still connecting. Node refuses a connected socket with unread bytes,
+    // such as the session tickets that follow a TLS handshake. Nothing is sent before `end`.
+    const method = body === undefined ? 'GET' : 'POST';
+    const request = sendHttp({ method, host, port, path, headers: given, createConnection: () => socket });
+    const { promise: response, resolve, reject } = Promise.withResolvers<IncomingMessage>();
+    request.on('error', reject);
+    // If the connection fails, the caller gets that error instead of this promise.
+    response.catch(() => undefined);
+    let isWithheld = false;
     try {
-      if (token !== null && isPrivate) headers.authorization = `Bearer ${await token()}`;
+      await this.#untilWritable(socket, { host, port }, timeoutMs);
+      // Otherwise others on the network could read the token.
+      const isPrivate = tls !== null || isLoopback(socket.remoteAddress ?? '');
+      if (token !== null && isPrivate) request.setHeader('authorization', `Bearer ${await token()}`);
+      else isWithheld = token !== null;
     } catch (error) {
       // The open connection would keep the command from ending.
       socket.destroy();
       throw error;
     }
-    if (body !== undefined) headers['content-type'] = 'application/json';
-    const method = body === undefined ? 'GET' : 'POST';
-    const request = sendHttp({ method, host, port, path, headers, createConnection: () => socket });
-    request.end(body === undefined ? undefined : JSON.stringify(body));
-    const response = new Promise<IncomingMessage>((resolve, reject) => {
-      request.once('response', (answer) => {
-        if (answer.statusCode === 401 && token !== null && !isPrivate) {
-          reject(tokenWithheld(address));
-          request.destroy();
-        } else resolve(answer);
-      });
-      request.on('error', reject);
+    if (body !== undefined) request.setHeader('content-type', 'application/json');
+    request.once('response', (answer) => {
+      if (answer.statusCode === 401 && isWithheld) {
+        reject(tokenWithheld(address));
+        request.destroy();
+      } else resolve(answer);
     });
+    request.end(body === undefined ? undefined : JSON.stringify(body));
     return { request, response };
   }
 
   /** Resolves when the socket can be written to: nothing may be sent to a node whose certificate is refused. */
-  async #connect(address: Address, timeoutMs: number): Promise<Socket> {
+  async #untilWritable(socket: Socket, address: Address, timeoutMs: number): Promise<void> {
     const { tls } = this.#settings;
-    const socket = tls === null ? dial('client', address) : await tls.dial(address);
     const timer = setTimeout(() => socket.destroy(new Error('does not answer')), timeoutMs);
     try {
-      return await new Promise((resolve, reject) => {
+      await new Promise<void>((resolve, reject) => {
         socket.on('error', (error: Error) => {
           reject(tls === null ? error : tlsError(address, error));
         });
         socket.once(tls === null ? 'connect' : 'secureConnect', () => {
-          if (!socket.destroyed) resolve(socket);
+          if (!socket.destroyed) resolve();
         });
       });
     } finally {
