@@ -207,7 +207,7 @@ t.test('a line that is too long ends the command, and those before it are answer
   input.write('\npush early 3\n');
   await t.rejects(done, { message: /a line is longer than \d+ bytes/ });
   t.equal(input.destroyed, true);
-  t.equal(String(output.read()), '1\n2\n');
+  t.equal(String(output.read(output.readableLength)), '1\n2\n');
   t.equal(await client.stack('early').size(), 2, 'what follows it is no line');
 });
 
@@ -220,7 +220,7 @@ t.test('an error of the input is reported, and no further line is accepted', asy
   await once(output, 'readable');
   input.destroy(new Error('the pipe broke'));
   await t.rejects(done, { message: 'the pipe broke' });
-  t.equal(String(output.read()), '1\n');
+  t.equal(String(output.read(output.readableLength)), '1\n');
 });
 
 t.test('few long lines are in progress at a time', async (t) => {

@@ -206,7 +206,7 @@ t.test('Ctrl-C at the prompt of nc ends a line that waits', async (t) => {
   input.write('\u0003');
   input.write('quit\r');
   t.equal(await done, 3);
-  t.match(String(output.read()), /ERR ABORTED /);
+  t.match(String(output.read(output.readableLength)), /ERR ABORTED /);
 });
 
 for (const line of [
@@ -230,5 +230,5 @@ for (const line of [
     await until('the input has been read', () => input.readableLength === 0);
     holding.release();
     t.equal(await done, 0);
-    t.match(String(output.read()), 'only copy');
+    t.match(String(output.read(output.readableLength)), 'only copy');
   });

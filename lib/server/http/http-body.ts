@@ -42,7 +42,7 @@ export function readBody(
   if (!isSmall || headers['transfer-encoding'] !== undefined)
     return streamBody(incoming, maxBytes, reservation);
   return new Promise((resolve, reject) => {
-    const finish = (): void => resolve((incoming.read() as Buffer | null) ?? NO_BODY);
+    const finish = (): void => resolve(bufferedBody(incoming));
     if (incoming.complete) {
       finish();
       return;
@@ -52,6 +52,15 @@ export function readBody(
       if (!incoming.complete) reject(clientGone());
     });
   });
+}
+
+/** Returns the body of a request that has arrived completely. Each `read` returns only the bytes of one packet. */
+function bufferedBody(incoming: IncomingMessage): Buffer {
+  const first = (incoming.read() as Buffer | null) ?? NO_BODY;
+  if (incoming.readableLength === 0) return first;
+  const chunks = [first];
+  while (incoming.readableLength > 0) chunks.push(incoming.read() as Buffer);
+  return Buffer.concat(chunks);
 }
 
 function streamBody(

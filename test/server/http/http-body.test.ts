@@ -1,8 +1,10 @@
 // @shares-process
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import t from '../../support/tap.ts';
 import type { Test } from 'tap';
+import type { ArrivingRequest } from '../../../lib/server/http/http-body.ts';
 import { until } from '../../support/until.ts';
 import { ask } from '../support/http.ts';
 import { openServer } from '../support/open-server.ts';
@@ -20,6 +22,28 @@ function begin(t: Test, port: number, bytes: number): { socket: Socket; text: ()
   if (bytes > 0) socket.write(`${bytes.toString(16)}\r\n${'x'.repeat(bytes)}\r\n`);
   return { socket, text: () => text };
 }
+
+t.test('a small body that arrives in several packets is stored whole', async (t) => {
+  const { port } = await openServer(t);
+  let request: ArrivingRequest | undefined;
+  const onRequest = (message: unknown): void => void ({ request } = message as { request: ArrivingRequest });
+  subscribe('http.server.request.start', onRequest);
+  t.teardown(() => void unsubscribe('http.server.request.start', onRequest));
+  const socket = connect(port, '127.0.0.1');
+  t.teardown(() => socket.destroy());
+  let reply = '';
+  socket.setEncoding('latin1').on('data', (chunk: string) => (reply += chunk));
+
+  const body = 's,birch and oak';
+  socket.write(`POST /sPush HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`);
+  for (let sent = 0; sent < body.length; sent += 5) {
+    await until('the server to read the last packet', () => request?.bodyBytes === sent);
+    socket.write(body.slice(sent, sent + 5));
+  }
+  await until('the reply', () => reply !== '');
+  t.match(reply, /^HTTP\/1\.1 200 /);
+  t.equal((await ask(port, '/sPop', { body: 's' })).text, 'birch and oak\n');
+});
 
 t.test('slow and silent uploads do not keep others out', async (t) => {
   const { port, server } = await openServer(t);
