@@ -1,5 +1,12 @@
 import { timeText } from '../../backup/choose-history.ts';
-import { type Base, Bases, clusterTagOf, type History, listHistories } from '../../backup/object-names.ts';
+import {
+  type Base,
+  Bases,
+  clusterTagOf,
+  type History,
+  type Mark,
+  listHistories,
+} from '../../backup/object-names.ts';
 import { Repository } from '../../backup/repository.ts';
 import type { Index, Term } from '../../core/types.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
@@ -282,18 +289,15 @@ class BackupService implements NodeService {
     const { logger, runtime } = this.#node;
     const { signal } = leader;
     const claim = this.#claims === null ? 0 : await Promise.race([this.#claims.held, aborted(signal)]);
-    let find = (): Promise<Destination> => findHistory(leader, claim);
+    const noteLag = async (head: Mark): Promise<void> => {
+      const sinceMs = await this.#unshippedSinceMs(leader, head);
+      if (leader === this.#leader) this.#behindSinceMs = sinceMs;
+    };
+    let find = (): Promise<Destination> => findHistory(leader, claim, noteLag);
     for (;;) {
       const destination = await leader.persist(FINDING, 5_000, signal, find);
       const { history, head } = destination;
-      // The oldest entry that is not shipped may be of an earlier leader.
-      const waiting =
-        head !== null && head.index < leader.lastIndex
-          ? await leader.log.markOf(head.index + 1).catch(() => null)
-          : null;
-      // A node that has restored itself begins a term with entries that have the time of the last old one.
-      const isReal = waiting !== null && (waiting.term === head!.term || waiting.timeMs > head!.timeMs);
-      const writer = new HistoryWriter(leader, destination, isReal ? waiting.timeMs : this.#behindSinceMs);
+      const writer = new HistoryWriter(leader, destination, await this.#unshippedSinceMs(leader, head));
       this.#marked = history.name;
       logger.info(
         { to: this.#settings.shown, history: history.name, after: head?.index },
@@ -315,6 +319,15 @@ class BackupService implements NodeService {
         return beginHistory(leader, history, writer.claim, { parent: history, isChosen: false });
       };
     }
+  }
+
+  /** Returns the time of the oldest entry that is not shipped, which may be of an earlier leader. */
+  async #unshippedSinceMs({ lastIndex, log }: LeaderTerm, head: Mark | null): Promise<number> {
+    if (head === null || head.index >= lastIndex) return this.#behindSinceMs;
+    const waiting = await log.markOf(head.index + 1).catch(() => null);
+    // A node that has restored itself begins a term with entries that have the time of the last old one.
+    const isReal = waiting !== null && (waiting.term === head.term || waiting.timeMs > head.timeMs);
+    return isReal ? waiting.timeMs : this.#behindSinceMs;
   }
 
   #writeWith(next: HistoryWriter | null): void {

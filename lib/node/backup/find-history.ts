@@ -34,8 +34,14 @@ export interface Destination {
  * Finds the history that this log continues, or names a new one. The id of a cluster follows from its addresses, and a
  * copy of a volume has it, too. So a history is continued only if its last entry is the very one in this log, and if it
  * was not written from another copy of this directory.
+ *
+ * @param beforeWrite gets the last entry of that history if this node must first write to the store, which may fail
  */
-export async function findHistory(leader: LeaderTerm, claim: number): Promise<Destination> {
+export async function findHistory(
+  leader: LeaderTerm,
+  claim: number,
+  beforeWrite: (head: Mark) => Promise<void>,
+): Promise<Destination> {
   const { log, node, repository } = leader;
   const all = await listHistories(repository);
   const { parent, parentHistory } = node.environment;
@@ -58,7 +64,10 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
     const isCopy = twins.some(({ place }) => place !== own.place);
     const isAlike = !isCopy && history.isEncrypted === (repository.keyId !== null);
     if (standing?.is === 'own' && isAlike && !(await hasUndone(leader, history, standing.head))) {
-      if (twins.length === 0) await markSource(leader, history);
+      if (twins.length === 0) {
+        await beforeWrite(standing.head);
+        await markSource(leader, history);
+      }
       return { history, head: standing.head, claim: standing.claim };
     }
     if (standing === null) {

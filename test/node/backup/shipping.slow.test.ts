@@ -115,6 +115,7 @@ for (const [nodes, methods] of [
     const { simulation, store } = cluster;
     await cluster.write(1);
     await cluster.shipped();
+    const first = simulation.leader!;
     store.before = (method) => (methods.test(method) ? Promise.reject(new Error('503')) : undefined);
     await cluster.write(1);
     const lags = (): number[] => simulation.nodes.map(({ raft }) => raft!.metrics().backup!.lagMs);
@@ -127,7 +128,14 @@ for (const [nodes, methods] of [
       await simulation.run(2000);
     }
     t.ok(Math.max(...lags()) >= 19_000, lags().join());
-    if (!methods.test('list')) t.ok(cluster.status!.lagMs >= 19_000, 'the list tells the leader itself');
+    if (!methods.test('list')) {
+      // The other nodes have never shipped, and cannot write their first object.
+      first.crash(true);
+      await simulation.run(4000);
+      t.ok(cluster.status!.lagMs >= 23_000, 'the list tells the leader itself');
+      first.start();
+      await simulation.run(2000);
+    }
     store.before = () => undefined;
     await simulation.until('no lag', () => lags().every((lagMs) => lagMs === 0), 30_000);
     const isNoted = (): boolean =>
