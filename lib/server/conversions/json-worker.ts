@@ -42,7 +42,8 @@ export type JsonAnswer = { readonly id: number } & (
  * @throws TypeError if the bytes are not valid in that encoding; RangeError if Node does not know the encoding
  */
 function recode(bytes: Uint8Array, label: string): Uint8Array {
-  return Buffer.from(new TextDecoder(label, { fatal: true }).decode(bytes));
+  // The result is transferred, which is impossible for a buffer from Node's pool.
+  return new TextEncoder().encode(new TextDecoder(label, { fatal: true }).decode(bytes));
 }
 
 function serve(port: MessagePort): void {

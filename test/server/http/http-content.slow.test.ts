@@ -65,6 +65,11 @@ t.test('decompression stops at the size limit', async (t) => {
   t.equal(await pushed(gzipSync(large), { 'content-type': TEXT, 'content-encoding': 'gzip' }), large);
 });
 
+t.test('a long body may become a short text', async (t) => {
+  const body = Buffer.from(`${'\x1b$B$"\x1b(Ba'.repeat(7500)}`, 'latin1');
+  t.equal(await pushed(body, { 'content-type': `${TEXT}; charset=iso-2022-jp` }), 'あa'.repeat(7500));
+});
+
 t.test('text in another encoding is stored as UTF-8', async (t) => {
   const text = 'Łódź €5';
   const wide = Buffer.from(text, 'utf16le');

@@ -152,6 +152,23 @@ t.test('other upgrades get an ordinary answer', async (t) => {
   }
 });
 
+t.test('an upgrade with a body is an ordinary request, even if the body comes late', async (t) => {
+  const { port, server } = await openServer(t);
+  const head = 'GET /v1/live HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket';
+  for (const [header, body] of [
+    ['Content-Length: 5', 'hello'],
+    ['Transfer-Encoding: chunked', '5\r\nhello\r\n0\r\n\r\n'],
+  ] as const) {
+    const socket = connect(port, '127.0.0.1');
+    socket.write(`${head}\r\n${header}\r\n\r\n`);
+    await until('the headers to arrive', () => server.connections.http === 1);
+    socket.write(body);
+    t.match(String(await once(socket, 'data')), /^HTTP\/1\.1 426 /, header);
+    socket.destroy();
+    await until('the connection to close', () => server.connections.http === 0);
+  }
+});
+
 t.test('a refused upgrade does not keep its place, even if the client never closes', async (t) => {
   const { server, port } = await openServer(t, { closeGraceMs: 20 });
   // This node refuses the first, and the library of WebSockets the second, which has no key.

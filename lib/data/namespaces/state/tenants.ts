@@ -27,7 +27,8 @@ export class Tenant {
   constructor(name: string, machine: StateMachine) {
     this.name = name;
     this.machine = machine;
-    this.nameBytes = Buffer.from(name, 'latin1');
+    // A copy, because a short buffer would keep Node's whole pool alive.
+    this.nameBytes = new Uint8Array(Buffer.from(name, 'latin1'));
     this.scope = topicOf(this.nameBytes, 0, this.nameBytes.length);
   }
 }
