@@ -10,8 +10,8 @@ withoutRounds(t);
 
 const valueIn = (name: string): Buffer => Buffer.alloc(3000, `<${name}>`);
 
-async function withJobs(names: readonly string[], size = 3): Promise<DamagedCluster> {
-  const cluster = new DamagedCluster(size);
+async function withJobs(names: readonly string[], size = 3, seed?: number): Promise<DamagedCluster> {
+  const cluster = new DamagedCluster(size, seed === undefined ? {} : { seed });
   for (const name of names) await cluster.one(cluster.client.queue(name).push(valueIn(name)));
   await cluster.saveAll();
   return cluster;
@@ -22,26 +22,28 @@ function restartWithout({ nodes }: DamagedCluster, names: readonly string[]): vo
   for (const node of nodes) node.start();
 }
 
-t.test("a leader that is held up before the others' snapshots makes way", async (t) => {
-  const cluster = await withJobs(['a', 'b']);
-  const { client, leader: behind, nodes, simulation } = cluster;
-  await cluster.one(client.queue('a').take());
-  for (const node of nodes) if (node !== behind) await cluster.save(node);
-  await cluster.one(client.queue('b').take());
-  restartWithout(cluster, ['a', 'b']);
-  const leadsAfterRewinds = (): boolean => {
-    const { leader } = simulation;
-    if (cluster.count('rewinds') < 3) return false;
-    if (leader !== behind && leader?.core.transferring === false) leader.core.transfer(behind.id);
-    return leader === behind;
-  };
-  await simulation.until('the wrong leader', leadsAfterRewinds, 5000);
-  const sinceMs = simulation.nowMs;
-  await cluster.one(client.queue('b').drop());
-  t.ok(simulation.nowMs - sinceMs < 3500, `${simulation.nowMs - sinceMs} simulated ms`);
-  await cluster.one(client.queue('a').drop());
-  await cluster.verify();
-});
+for (let seed = 500_000_001; seed <= 500_000_006; seed++)
+  t.test(`a leader that is held up before the others' snapshots makes way, seed ${seed}`, async (t) => {
+    const cluster = await withJobs(['a', 'b'], 3, seed);
+    const { client, leader: behind, nodes, simulation } = cluster;
+    await cluster.one(client.queue('a').take());
+    for (const node of nodes) if (node !== behind) await cluster.save(node);
+    await cluster.one(client.queue('b').take());
+    restartWithout(cluster, ['a', 'b']);
+    const leadsAfterRewinds = (): boolean => {
+      const { leader } = simulation;
+      if (cluster.count('rewinds') < 3) return false;
+      if (leader !== behind && leader?.core.transferring === false) leader.core.transfer(behind.id);
+      return leader === behind;
+    };
+    await simulation.until('the wrong leader', leadsAfterRewinds, 5000);
+    const sinceMs = simulation.nowMs;
+    await cluster.one(client.queue('b').drop());
+    // A node may wait ten election timeouts, 2 s, for a peer that has not caught up, but not twice.
+    t.ok(simulation.nowMs - sinceMs < 4000, `${simulation.nowMs - sinceMs} simulated ms`);
+    await cluster.one(client.queue('a').drop());
+    await cluster.verify();
+  });
 
 t.test('nodes that all wait for their snapshots do not keep swapping the leadership', async (t) => {
   const cluster = await withJobs(['a']);
