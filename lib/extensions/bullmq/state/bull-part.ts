@@ -72,6 +72,7 @@ export const COMMANDS_BY_RULES: readonly Rules[] = [
   { ...jobCommands, ...queueCommands, ...workerCommands },
   { ...bulkCommands, ...largeCalls },
   restoring,
+  {},
 ];
 
 /** Functions of a store and a queue, and of what the client sends after the queue's name. */

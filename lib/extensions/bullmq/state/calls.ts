@@ -10,6 +10,8 @@ export const BULL_OP = 130;
 export const BullLevel = {
   /** Work of any size is done in bounded steps: batches, staged calls, pages and long ids. It also corrects some rules. */
   boundedSteps: 2,
+  /** `retryJobs` and `promoteJobs` respect priorities, as they do on Redis with BullMQ 6.9.14. */
+  requeueByPriority: 4,
 } as const;
 
 /** The times for which a worker or a reader of events is listed, and the interval of its reports to the leader. */

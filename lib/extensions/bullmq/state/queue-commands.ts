@@ -10,6 +10,7 @@ import {
 } from './calls.ts';
 import { listPrefix } from './encoding.ts';
 import { purge, reopen } from './flows.ts';
+import { enqueue } from './moves.ts';
 import { isPurging } from './queries.ts';
 import { DEFAULT_MAX_EVENTS, type JobRecord, keyPart, type QueueRecord, text, whole } from './records.ts';
 import { deleteScheduler, isNextOfScheduler } from './scheduling.ts';
@@ -69,7 +70,7 @@ export function limit(store: Store, queue: QueueRecord, forMs: number): 0 | 1 {
 }
 
 /**
- * Lets the jobs of a list wait, without regard to their priorities: finished ones that ended by `untilMs`, or delayed ones.
+ * Lets the jobs of a list wait: finished ones that ended by `untilMs`, or delayed ones.
  * Returns 1 if there may be more.
  */
 export function requeue(store: Store, queue: QueueRecord, from: List, untilMs: number, limit: number): 0 | 1 {
@@ -77,7 +78,8 @@ export function requeue(store: Store, queue: QueueRecord, from: List, untilMs: n
   const jobs = store.jobs(queue, from, page(limit), { untilMs: whole(untilMs) });
   for (const job of jobs) {
     if (from !== List.delayed) reopen(store, job);
-    store.put(job, List.wait, queue.nextPlace());
+    if (store.rules >= BullLevel.requeueByPriority) enqueue(store, job, false);
+    else store.put(job, List.wait, queue.nextPlace());
     queue.emit(['waiting', job.id, 'prev', LISTS[from]]);
   }
   return jobs.length < page(limit) ? 0 : 1;
