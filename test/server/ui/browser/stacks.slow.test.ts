@@ -38,7 +38,10 @@ async function open(who: keyof typeof tokens, link = ''): Promise<Page> {
 
 async function openStack(page: Page, name: string): Promise<Locator> {
   await page.getByRole('list', { name: 'Stacks' }).getByRole('button', { name }).click();
-  return page.getByRole('dialog');
+  const dialog = page.getByRole('dialog');
+  // `allTextContents` does not wait for it.
+  await dialog.waitFor();
+  return dialog;
 }
 
 const button = (place: Locator, name: string): Locator => place.getByRole('button', { name, exact: true });
