@@ -66,7 +66,7 @@ t.test('decompression stops at the size limit', async (t) => {
 });
 
 t.test('a long body may become a short text', async (t) => {
-  const body = Buffer.from(`${'\x1b$B$"\x1b(Ba'.repeat(7500)}`, 'latin1');
+  const body = Buffer.from('\x1b$B$"\x1b(Ba'.repeat(7500), 'latin1');
   t.equal(await pushed(body, { 'content-type': `${TEXT}; charset=iso-2022-jp` }), 'あa'.repeat(7500));
 });
 
