@@ -13,5 +13,9 @@ const VARIANTS: Readonly<Record<string, CrowdOptions>> = {
 
 for (const [name, crowd] of Object.entries(CROWDS))
   if ((crowd.protocols ?? PROTOCOLS).includes('RESP') && crowd.consumes !== true)
-    for (const [variant, options] of Object.entries(VARIANTS))
-      t.test(`${crowd.callers} ${name}, ${variant}`, { skip }, (t) => checkCrowd(t, crowd, 'RESP', options));
+    for (const [variant, options] of Object.entries(VARIANTS)) {
+      const callers = (options.writesFirst === true ? crowd.callersWritingFirst : undefined) ?? crowd.callers;
+      t.test(`${callers} ${name}, ${variant}`, { skip }, (t) =>
+        checkCrowd(t, { ...crowd, callers }, 'RESP', options),
+      );
+    }

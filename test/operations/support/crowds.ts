@@ -34,6 +34,8 @@ export type Protocol = (typeof PROTOCOLS)[number];
 
 export interface Crowd {
   readonly callers: number;
+  /** The callers with `writesFirst`, if fewer. The node does not delay them, and closes connections above 512 MiB of unread replies. */
+  readonly callersWritingFirst?: number;
   /** Default: all. */
   readonly protocols?: readonly Protocol[];
   /** Stores the data, and returns the request of each caller in each protocol that has one. */
@@ -143,6 +145,7 @@ export const CROWDS: Readonly<Record<string, Crowd>> = {
   },
   'slow readers of a text of 4 MB': {
     callers: 200,
+    callersWritingFirst: 130,
     answerBytes: 4 * MB,
     reads: 'late',
     prepare: readersOf('x'.repeat(4 * MB)),
