@@ -241,7 +241,7 @@ t.test('Next.js', { timeout: 600_000 }, async (t) => {
   const env = { NEXT_TELEMETRY_DISABLED: '1' };
   const { dir, node } = open('next', env);
   const next = path.join(modules, 'next/dist/bin/next');
-  t.match(await node(next, 'build', '--no-lint'), { code: 0 });
+  t.match(await node(next, 'build'), { code: 0 });
   t.notOk(fs.existsSync(path.join(dir, 'data')), 'the build starts no node');
   const [port] = await freePorts(1);
   const out = testPlace(t);
