@@ -110,6 +110,8 @@ t.test('the page of a queue is marked while its node is gone, and then reloaded'
   await failJobs('outage', 20);
   const first = await startServer({ node, listen: { port: 0 } });
   const page = await browser!.open(`http://${first.address}/ui/#queues/outage`, { viewport: PHONE });
+  // Only a page that has loaded can be out of date.
+  await rows(page, 'Failed jobs').first().waitFor();
   await button(page, 'Refresh').scrollIntoViewIfNeeded();
   await first.close();
   t.ok(await isInView(page.getByText('Out of date. This node is not responding.')));
