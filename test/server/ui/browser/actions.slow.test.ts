@@ -110,8 +110,9 @@ t.test('the page of a queue is marked while its node is gone, and then reloaded'
   await failJobs('outage', 20);
   const first = await startServer({ node, listen: { port: 0 } });
   const page = await browser!.open(`http://${first.address}/ui/#queues/outage`, { viewport: PHONE });
-  // Only a page that has loaded can be out of date.
   await rows(page, 'Failed jobs').first().waitFor();
+  // The page notices an outage only after its first overview, which sets the title.
+  await until('the overview', async () => (await page.title()) !== 'Cordwood');
   await button(page, 'Refresh').scrollIntoViewIfNeeded();
   await first.close();
   t.ok(await isInView(page.getByText('Out of date. This node is not responding.')));
