@@ -15,10 +15,12 @@ export class Cluster {
   readonly errors: Map<SimNode, Error> = new Map();
   readonly #codes = new Map<number, Code>();
 
-  constructor(code: Code, seed = 1, options: Partial<NodeOptions> = {}) {
+  /** With `features`, all nodes announce only those, so the cluster activates no others. */
+  constructor(code: Code, seed = 1, options: Partial<NodeOptions> = {}, features?: readonly string[]) {
     this.simulation = new SimulatedCluster({
       seed,
       options,
+      features: () => features,
       machine: (id) => (this.#codes.get(id) ?? code)(),
       onDiverged: (id, error) => this.errors.set(this.simulation.node(id)!, error),
     });
