@@ -1,6 +1,6 @@
 // @shares-process
 // Below `FIXED_FAILURE_LEVEL`, a session stores an exception in the wording of the Node.js version that ran the command. At the
-// session's limit, the length of that text decides whether the next command runs. No upgrade may lose or repeat that command.
+// session's limit, the length of that text decides whether the next command runs. The checks of answers protect that command.
 import t from '../../support/tap.ts';
 import { FIXED_FAILURE_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import {
