@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import { startThreads } from '../../lib/log/thread/worker-thread.ts';
 import { showVariables, unusedVariables } from '../node/environment.ts';
 import { dataDirOf, type StartOptions, startOptions } from '../node/start-options.ts';
+import { fitV8ToLimit } from '../node/tune-v8.ts';
 
 export function register(program: Command): void {
   const command = program
@@ -15,6 +16,7 @@ export function register(program: Command): void {
     )
     .action(async (options: StartOptions) => {
       startThreads(dataDirOf(options));
+      fitV8ToLimit(options.maxMemoryMb);
       // The node's modules are loaded while its threads start.
       const { runNode } = await import('../node/run-node.ts');
       process.exitCode = await runNode(options, unusedVariables(command));

@@ -26,6 +26,20 @@ const OPTIMIZE = {
  * code that never runs again, such as Node's loader of modules.
  */
 const STARTED_MS = 4_000;
+/** In a container with this much memory, V8 allows the young generation 16 MB. */
+const AMPLE_MIB = 1024;
+
+/**
+ * Stops the growth of the young generation early if the node is given little memory. Call this before the node's code
+ * is loaded, which would enlarge the young generation to 16 MB.
+ *
+ * V8 limits it to a 64th of a container's memory, but does not know the node's own limit. Dead buffers are freed only
+ * when the young generation is full, so the larger one raises the peak resident size by about 20 MiB. That is worth
+ * the slower start that `tuneV8` avoids.
+ */
+export function fitV8ToLimit(limitMib: number = Infinity): void {
+  if (limitMib < AMPLE_MIB) keepYoungSmall();
+}
 
 /**
  * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node. A setting is skipped if
@@ -38,7 +52,7 @@ export function tuneV8(): void {
   if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
   if (!hasNodeFlag(/invocation-count-for-turbofan/))
     setTimeout(() => watchSpareCpu(setThreshold), STARTED_MS).unref();
-  if (!hasNodeFlag(YOUNG_GENERATION)) keepYoungSmall();
+  keepYoungSmall();
 }
 
 function setThreshold(isCpuSpare: boolean): void {
@@ -46,9 +60,9 @@ function setThreshold(isCpuSpare: boolean): void {
 }
 
 /**
- * Keeps the young generation, where V8 allocates new objects, at its initial size. It would grow to 32 MB or more,
+ * Keeps the young generation, where V8 allocates new objects, at its current size. It would grow to 32 MB or more,
  * which no longer fit into the processor's caches, although almost nothing in it outlives a turn of the event loop.
  */
 function keepYoungSmall(): void {
-  setFlagsFromString('--semi-space-growth-factor=1');
+  if (!hasNodeFlag(YOUNG_GENERATION)) setFlagsFromString('--semi-space-growth-factor=1');
 }

@@ -1,6 +1,10 @@
 import { execFileSync } from 'node:child_process';
-import t from '../../support/tap.ts';
+import t, { type Test } from '../../support/tap.ts';
 import { moduleUrl } from '../../support/module-path.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { PROGRAM as CORDWOOD, start } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
 
 const TUNE_V8 = moduleUrl('bin/node/tune-v8.ts');
 
@@ -43,4 +47,45 @@ t.test("an operator's size of the young generation stays in effect", async (t) =
   const [small] = youngBytes(['node']);
   for (const size of youngBytes(['node'], '--max_semi_space_size=64'))
     t.ok(size >= 4 * small!, `${size} bytes`);
+});
+
+const PRINT_YOUNG = `data:text/javascript,${encodeURIComponent(`
+  import { getHeapSpaceStatistics } from 'node:v8';
+  process.on('SIGUSR2', () => {
+    const alive = [];
+    for (let i = 0; i < 5e6; i++) alive[i % 50_000] = { i };
+    console.log(getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size / 2 ** 20);
+  });`)}`;
+
+/** Starts a node, lets it allocate many objects, and returns the size of its young generation in MiB. */
+async function youngMibOfNode(t: Test, args: readonly string[], flags: readonly string[] = []) {
+  const [peerPort, port] = await freePorts(2);
+  const data = testDir(t);
+  const own = ['--id=1', `--cluster=127.0.0.1:${peerPort}`, `--port=${port}`, `--data=${data}/1`];
+  const node = start(process.execPath, [...flags, `--import=${PRINT_YOUNG}`, CORDWOOD, ...own, ...args]);
+  try {
+    await until(node.stderr, () => node.stderr().includes('node is up'));
+    node.child.kill('SIGUSR2');
+    return Number(await until('the size', () => node.stdout().endsWith('\n') && node.stdout()));
+  } finally {
+    node.child.kill('SIGKILL');
+    await node.finished;
+  }
+}
+
+const skip = process.platform === 'win32' && 'the test sends a signal';
+
+t.test('a node with little memory has the young generation of a small container', { skip }, async (t) => {
+  const mib = await youngMibOfNode(t, ['--max-memory-mb=512']);
+  t.ok(mib <= 8, `${mib} MiB`);
+});
+
+t.test('a node with 1 GiB has a larger young generation', { skip }, async (t) => {
+  const mib = await youngMibOfNode(t, ['--max-memory-mb=1024']);
+  t.ok(mib > 8, `${mib} MiB`);
+});
+
+t.test("an operator's size of the young generation also applies with little memory", { skip }, async (t) => {
+  const mib = await youngMibOfNode(t, ['--max-memory-mb=256'], ['--max-semi-space-size=64']);
+  t.ok(mib > 16, `${mib} MiB`);
 });
