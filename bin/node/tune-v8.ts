@@ -34,8 +34,8 @@ const AMPLE_MIB = 1024;
  * is loaded, which would enlarge the young generation to 16 MB.
  *
  * V8 limits it to a 64th of a container's memory, but does not know the node's own limit. Dead buffers are freed only
- * when the young generation is full, so the larger one raises the peak resident size by about 20 MiB. That is worth
- * the slower start that `tuneV8` avoids.
+ * when the young generation is full, so the larger one raises the peak resident size by about 20 MiB. Saving that
+ * memory is worth the slower start without V8's code cache (see `tuneV8`).
  */
 export function fitV8ToLimit(limitMib: number = Infinity): void {
   if (limitMib < AMPLE_MIB) keepYoungSmall();

@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process';
+import { processLimitBytes } from '../../../lib/node/shortage/memory-limits.ts';
 import t, { type Test } from '../../support/tap.ts';
 import { moduleUrl } from '../../support/module-path.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -62,7 +63,8 @@ async function youngMibOfNode(t: Test, args: readonly string[], flags: readonly 
   const [peerPort, port] = await freePorts(2);
   const data = testDir(t);
   const own = ['--id=1', `--cluster=127.0.0.1:${peerPort}`, `--port=${port}`, `--data=${data}/1`];
-  const node = start(process.execPath, [...flags, `--import=${PRINT_YOUNG}`, CORDWOOD, ...own, ...args]);
+  const words = [...flags, `--import=${PRINT_YOUNG}`, CORDWOOD, ...own, ...args];
+  const node = start(process.execPath, words, { env: { ...process.env, NODE_OPTIONS: '' } });
   try {
     await until(node.stderr, () => node.stderr().includes('node is up'));
     node.child.kill('SIGUSR2');
@@ -74,13 +76,14 @@ async function youngMibOfNode(t: Test, args: readonly string[], flags: readonly 
 }
 
 const skip = process.platform === 'win32' && 'the test sends a signal';
+const skipLarge = skip || (processLimitBytes() < 2 ** 30 && 'V8 allows this host no larger young generation');
 
 t.test('a node with little memory has the young generation of a small container', { skip }, async (t) => {
   const mib = await youngMibOfNode(t, ['--max-memory-mb=512']);
   t.ok(mib <= 8, `${mib} MiB`);
 });
 
-t.test('a node with 1 GiB has a larger young generation', { skip }, async (t) => {
+t.test('a node with 1 GiB has a larger young generation', { skip: skipLarge }, async (t) => {
   const mib = await youngMibOfNode(t, ['--max-memory-mb=1024']);
   t.ok(mib > 8, `${mib} MiB`);
 });
