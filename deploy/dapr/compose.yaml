@@ -1,12 +1,12 @@
 # An app with its Dapr component and sidecar. Add these services to those of ../compose.yaml; see docs/dapr.md.
 # Build the image with the packages for gRPC:
-#   docker build -f deploy/Dockerfile -t cordwood:0.14.0 \
+#   docker build -f deploy/Dockerfile -t cordwood:0.15.0 \
 #     --build-arg PACKAGES='@grpc/grpc-js @grpc/proto-loader @grpc/reflection' .
 services:
   shop:
     image: shop
   shop-component:
-    image: cordwood:0.14.0
+    image: cordwood:0.15.0
     command: [dapr, --addr, 'node1:12380,node2:12380,node3:12380', --socket, /data/cordwood.sock]
     volumes: ['sockets:/data']
     healthcheck:

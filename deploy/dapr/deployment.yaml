@@ -30,7 +30,7 @@ spec:
           image: shop
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
         - name: component
-          image: cordwood:0.14.0
+          image: cordwood:0.15.0
           args:
             [
               dapr,

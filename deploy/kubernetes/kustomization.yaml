@@ -11,4 +11,4 @@ labels:
   - pairs: { app.kubernetes.io/part-of: cordwood }
 images:
   - name: cordwood
-    newTag: 0.14.0
+    newTag: 0.15.0
