@@ -18,6 +18,15 @@ export function isOutage(thrown: unknown, isStopping = true): boolean {
   });
 }
 
+/** Whether a handler has failed because a queue, the memory, a disk or a quota is full, which refuses all work alike. */
+export function isLackOfSpace(thrown: unknown): boolean {
+  return isCausedBy(thrown, (error) =>
+    error.code === 'LIMIT'
+      ? faultOf(error) === 'passing'
+      : error.code === 'MEMORY_FULL' || error.code === 'DISK_FULL',
+  );
+}
+
 /** Programs wrap errors, so their causes count too. */
 export function isCausedBy(thrown: unknown, matches: (error: CordwoodError) => boolean, depth = 0): boolean {
   try {

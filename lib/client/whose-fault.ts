@@ -1,5 +1,6 @@
 import type { CordwoodError } from '../../protocol/errors.ts';
 import type { Operation } from '../../protocol/operations/operation.ts';
+import { saysAtLimit } from '../machine/shared/limit-refusal.ts';
 
 /**
  * What the code of an error does not say, and a worker must know when a handler throws it.
@@ -19,7 +20,9 @@ export function withFault(fault: Fault, error: CordwoodError): CordwoodError {
 }
 
 export function faultOf(error: CordwoodError): Fault | undefined {
-  return (error as { readonly [FAULT]?: Fault })[FAULT];
+  const marked = (error as { readonly [FAULT]?: Fault })[FAULT];
+  // Any write to the stacks or the maps can meet their total limit, whatever its operation declares.
+  return marked ?? (error.code === 'LIMIT' && saysAtLimit(error.message) ? 'passing' : undefined);
 }
 
 /** Returns the error with which an operation was refused, marked as the operation declares. */

@@ -208,7 +208,7 @@ export interface RunSteps<Events = AnyEvents> {
    * has a stored result already, `work` is not called.
    *
    * The stored form can differ from the result: a `URL` becomes a string, unless a `schema` converts it back. Only
-   * waits for the same events may share a name.
+   * waits for the same events may share a name. If `work` returns an array of promises, the step awaits them.
    *
    * Steps may run in parallel, with `Promise.all` or `run.map`. Hold an in-process lock only inside a step, because a
    * waiting run is dropped from memory and would never release it. If you await the promise of an `async` function only

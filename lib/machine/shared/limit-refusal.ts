@@ -34,3 +34,8 @@ export function refuseAtLimit(
 export function isAtLimit(body: Uint8Array): boolean {
   return AT_LIMIT_BYTES.some((text) => text.every((byte, i) => body[body.length - text.length + i] === byte));
 }
+
+/** Like `isAtLimit`, for the message of an error, which may add details. The texts are replicated answers, so they never change. */
+export function saysAtLimit(message: string): boolean {
+  return Object.values(AT_LIMIT).some((text) => message.includes(text.slice(0, -1)));
+}

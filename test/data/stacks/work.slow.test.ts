@@ -5,6 +5,11 @@ import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { stackError } from '../../../lib/data/stacks/client/stack-error.ts';
+import { MAX_RETURNS } from '../../../lib/data/stacks/client/worker/returned-values.ts';
+import { refuseAtLimit } from '../../../lib/machine/shared/limit-refusal.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
@@ -306,3 +311,37 @@ t.test('what cannot work is refused before a value is taken', async (t) => {
   await using plain = Client.local(await cluster.leader());
   await t.rejects(plain.stack('s').work(never), { code: 'BAD_COMMAND', message: /LockPart for locks/ });
 });
+
+const LACKS: Record<string, (client: Client) => Promise<unknown>> = {
+  queue: async (client) => {
+    await client.queue('q').set({ maxJobs: 1 });
+    for (;;) await client.queue('q').push(1);
+  },
+  memory: () => Promise.reject(new Error('wrapped', { cause: new CordwoodError('MEMORY_FULL', 'full') })),
+  disk: () => Promise.reject(new CordwoodError('DISK_FULL', 'full')),
+  'limit of stacks': () => {
+    const out = new ByteWriter();
+    const status = refuseAtLimit(out, 'stacks', 10, 'bytes');
+    return Promise.reject(stackError(status, out.buffer, 0, out.position));
+  },
+};
+
+for (const [what, refuse] of Object.entries(LACKS))
+  t.test(`a full ${what} uses up none of a value's returns`, async (t) => {
+    t.capture(process, 'emitWarning');
+    const { cluster, client, contents } = await start(['oak']);
+    const refusals = 4 * MAX_RETURNS;
+    const startsMs: number[] = [];
+    const worker = client.stack('s').work(
+      async () => {
+        const run = startsMs.push(client.partCalls.runtime.now());
+        if (run <= refusals) await refuse(client);
+        if (run <= refusals + MAX_RETURNS) throw new CordwoodError('TIMEOUT', 'no answer');
+      },
+      { untilEmpty: true },
+    );
+    await cluster.until('the last run', () => startsMs.length > refusals + MAX_RETURNS, 200_000);
+    await cluster.settle(worker);
+    t.strictSame(await contents(), { s: [] });
+    t.ok(startsMs[refusals]! - startsMs[refusals - 1]! >= 4000, 'the pause has grown');
+  });

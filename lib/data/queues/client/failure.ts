@@ -24,6 +24,11 @@ export function isUnrecoverable(thrown: unknown): boolean {
   }
 }
 
+/** The `IteratorFailure` of a queue's workers. */
+export function iteratorFailure(message: string): UnrecoverableError {
+  return new UnrecoverableError(`${message}, and then retry the job`);
+}
+
 /** Returns the error of a push of `count` jobs. If these would not even fit into the empty queue, waiting cannot help. */
 export function ofPushMany(
   error: CordwoodError,

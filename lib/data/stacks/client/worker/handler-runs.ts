@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
-import { isIterator, RETURNED_ITERATOR } from '../../../../client/generator-functions.ts';
-import { isOutage } from '../../../../client/outage.ts';
+import { isLackOfSpace, isOutage } from '../../../../client/outage.ts';
+import { afterReturnedWork } from '../../../../client/returned-work.ts';
 import { isThenable } from '../../../../util/is-thenable.ts';
 import { pause } from '../../../../util/runtime.ts';
 import { MAX_RETURNS, returnPauseMs } from './returned-values.ts';
@@ -36,27 +36,27 @@ export class HandlerRuns<Value> {
 
   handle(taken: TakenValue<Value>): void {
     taken.stage = 'running';
-    taken.returns = this.#state.returned.countOf(taken.checksum);
+    taken.returns = this.#state.returned.of(taken.checksum);
     this.#handlers++;
-    let returned: unknown;
     try {
       // Otherwise a handler would see what the one before it has set with `enterWith`.
-      returned = new AsyncResource('CordwoodValue').runInAsyncScope(
+      const returned = new AsyncResource('CordwoodValue').runInAsyncScope(
         this.#state.settings.handler,
         undefined,
         taken.value,
         new HandlerContext(taken),
       );
-      if (isThenable(returned))
-        return void Promise.resolve(returned).then(
-          (result) => this.#end(taken, failureIn(result)),
+      const work = afterReturnedWork(returned);
+      if (isThenable(work))
+        return void work.then(
+          () => this.#end(taken, null),
           (error: unknown) => this.#end(taken, { error }),
         );
     } catch (error) {
       this.#end(taken, { error });
       return;
     }
-    this.#end(taken, failureIn(returned));
+    this.#end(taken, null);
   }
 
   /** Moves a value to the failed ones, and reports its error. */
@@ -81,8 +81,11 @@ export class HandlerRuns<Value> {
     else if (failure === null) {
       this.#removals.finish(taken);
       this.#slots.refill();
-    } else if (taken.returns < MAX_RETURNS && isOutage(failure.error, this.#state.isStopped))
-      void this.#postpone(taken);
+    } else if (isLackOfSpace(failure.error)) {
+      this.#state.retries.warnOfFull(failure.error);
+      void this.#postpone(taken, false);
+    } else if (taken.returns.counted < MAX_RETURNS && isOutage(failure.error, this.#state.isStopped))
+      void this.#postpone(taken, true);
     else void this.setAside(taken, failure.error);
   }
 
@@ -96,14 +99,15 @@ export class HandlerRuns<Value> {
     this.#slots.refill();
   }
 
-  /** Moves a value back after a transient error. That counts against the value unless this worker meets an outage, too. */
-  async #postpone(taken: TakenValue<Value>): Promise<void> {
+  /** Moves a value back after a transient error. If that `mayCount` against the value, it does unless this worker meets an outage, too. */
+  async #postpone(taken: TakenValue<Value>, mayCount: boolean): Promise<void> {
     taken.stage = 'leaving';
     const failures = this.#removals.failures;
-    await pause(this.#state.runtime, returnPauseMs(taken.returns), this.#state.stopped);
+    const { all, counted } = taken.returns;
+    await pause(this.#state.runtime, returnPauseMs(all), this.#state.stopped);
     await this.#removals.moveOut(taken, this.#state.settings.names.stack, taken);
     if (taken.checksum !== undefined && this.#removals.failures === failures)
-      this.#state.returned.note(taken.checksum, taken.returns + 1);
+      this.#state.returned.note(taken.checksum, { all: all + 1, counted: counted + Number(mayCount) });
     this.#state.forget(taken);
     this.#slots.rest();
   }
@@ -135,8 +139,4 @@ export class HandlerRuns<Value> {
     this.#reports--;
     this.#state.noteChange();
   }
-}
-
-function failureIn(returned: unknown): { readonly error: unknown } | null {
-  return isIterator(returned) ? { error: new TypeError(RETURNED_ITERATOR) } : null;
 }

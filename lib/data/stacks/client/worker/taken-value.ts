@@ -1,5 +1,6 @@
 import type { Attempt } from '../../../transactions/client/attempt.ts';
 import { Stacks } from '../../operations.ts';
+import { NO_RETURNS, type Returns } from './returned-values.ts';
 import type { StackHandlerContext } from './work-options.ts';
 import type { WorkerLease } from './worker-lease.ts';
 
@@ -13,7 +14,7 @@ export class TakenValue<Value> {
   /** Of the value's bytes; set only while the worker has returned values to recognize, or when it returns this one. */
   checksum: number | undefined = undefined;
   /** How often the worker had returned the value when its handler began. */
-  returns = 0;
+  returns: Returns = NO_RETURNS;
   /** `attempted`: a transaction with `tx.ack` has run, and may have deleted the value. */
   ack: 'none' | 'attempted' | 'committed' = 'none';
   /** Why the handler should stop; undefined if it may continue. */

@@ -14,6 +14,7 @@ import {
 } from '../../../../data/queues/client/failure.ts';
 import { LAST_RUN_REST_MS } from '../../../../data/queues/client/worker/closed-client-grace.ts';
 import { refuseGeneratorFunction } from '../../../../client/generator-functions.ts';
+import { afterReturnedWork } from '../../../../client/returned-work.ts';
 import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { DEFAULT_BACKOFF, postponedMs } from '../../../../data/queues/pauses.ts';
 import { stepKeys } from '../../client/workflow-in-transaction.ts';
@@ -217,7 +218,7 @@ export class Attempts {
     } finally {
       execution.isInStep = false;
     }
-    const value = await returned;
+    const value = await afterReturnedWork(returned, (message) => new Unfit(new TypeError(message)));
     const { schema } = this.#options;
     if (schema === undefined) return value;
     const what = `the step ${JSON.stringify(this.#step.name)}`;

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { typed } from '../../../../util/schema-types.ts';
 import { isOutage } from '../../../../client/outage.ts';
+import { afterReturnedWork } from '../../../../client/returned-work.ts';
 import { hasCode } from '../../../../data/queues/client/retry-command.ts';
 import { JobQueue } from '../../../../data/queues/client/job-queue.ts';
 import type { Job } from '../../../../data/queues/client/job.ts';
@@ -97,7 +98,9 @@ async function execute(context: WorkerContext, job: Job<UpkeepJob>): Promise<voi
 
 async function report(context: WorkerContext, job: Job<UpkeepJob>, run: RunInfo): Promise<void> {
   try {
-    await context.onFailed?.({ ...run, input: typed(context.definition.schema, run.input) });
+    await afterReturnedWork(
+      context.onFailed?.({ ...run, input: typed(context.definition.schema, run.input) }),
+    );
   } catch (error) {
     await postpone(context, job, error, REPORT_AGAIN_MS);
   }
