@@ -26,6 +26,8 @@ export type Origin = readonly [
   changes: number | null,
   /** A hash of each key, counter, stack and queue that was read or changed. Empty if that is not known. */
   targets: readonly number[],
+  /** Present if the result is null. The stored answer has nil both for that and for no result. */
+  returnsNull?: true,
 ];
 
 export function nonceOf(runtime: Runtime): number {
@@ -94,6 +96,11 @@ export function isRepeat(sent: Origin, answered: unknown): boolean {
           'data. This call has changed nothing. If it is a retry, the work is already ' +
           'done. Use a new key only if it is a different transaction',
   );
+}
+
+/** Returns what the committed function had returned, given the result and the origin in its stored answer. */
+export function resultOf(stored: unknown, origin: unknown): unknown {
+  return stored ?? (Array.isArray(origin) && origin[5] === true ? null : undefined);
 }
 
 function isAnother([, fingerprint, cause, changes, targets]: Origin, first: Origin): boolean {
