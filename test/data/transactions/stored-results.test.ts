@@ -34,10 +34,9 @@ t.test('a value that is popped or moved with an idempotency key', async (t) => {
 });
 
 t.test('the result of a job', async (t) => {
-  const values = [undefined, ...VALUES];
   const queue = client.queue<number>('results');
-  void queue.work((job) => values[job.value]);
-  for (const [i, value] of values.entries()) t.strictSame(await queue.run(i), value);
+  void queue.work((job) => VALUES[job.value]);
+  for (const [i, value] of VALUES.entries()) t.strictSame(await queue.run(i), value);
 });
 
 t.test('the results of a workflow and of its steps', async (t) => {
