@@ -117,6 +117,13 @@ export function encodeErrorResponse(
   status: Status,
   code: string,
   message: string,
+  alone = false,
 ): void {
-  encodeValueFrame(out, Kind.response, status, requestId, { code, message });
+  encodeValueFrame(
+    out,
+    Kind.response,
+    status,
+    requestId,
+    alone ? { code, message, alone } : { code, message },
+  );
 }

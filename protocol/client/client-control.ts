@@ -261,6 +261,8 @@ export interface ErrorBody {
   readonly message: string;
   /** Set if the refusal is the command's recorded answer, so that no copy of it has run or will. */
   readonly recorded?: true;
+  /** Set if the refusal concerns only this request, so that the client need not delay others. */
+  readonly alone?: true;
 }
 
 /** Writes an error frame, the last frame before a node closes a connection. */
@@ -285,6 +287,7 @@ export function decodeErrorBody(bytes: Uint8Array, start: number, end: number): 
       code: fields.string('code', 64),
       message: fields.string('message', 4096),
       ...(fields.get('recorded') === true && { recorded: true }),
+      ...(fields.get('alone') === true && { alone: true }),
     };
   } catch {
     return { code, message: 'the node sent an error response that cannot be decoded' };

@@ -66,9 +66,9 @@ export function refuseUnread(out: ByteWriter, requestId: number, page: BadPage):
     encodeErrorResponse(out, requestId, Status.shuttingDown, 'BUSY', text);
   } else if (missing === null) {
     const text = "a page on this node's disk cannot be read, and is being repaired";
-    encodeErrorResponse(out, requestId, Status.busy, 'BUSY', text);
+    encodeErrorResponse(out, requestId, Status.busy, 'BUSY', text, true);
   } else if (missing.isLost) encodeErrorResponse(out, requestId, Status.refused, 'DATA_LOST', missing.text);
-  else encodeErrorResponse(out, requestId, Status.shuttingDown, 'BUSY', missing.text);
+  else encodeErrorResponse(out, requestId, Status.shuttingDown, 'BUSY', missing.text, true);
 }
 
 /** Writes the answer to a command whose data no node can read. Sessions keep it, so its bytes must never change. */

@@ -42,7 +42,7 @@ export function runQuery(
     refuseUnread(out, frameRequestId(bytes, start), bad.lastMissed!);
   } else if (asked.whyBusy !== null) {
     out.position = header;
-    encodeErrorResponse(out, frameRequestId(bytes, start), Status.busy, 'BUSY', asked.whyBusy);
+    encodeErrorResponse(out, frameRequestId(bytes, start), Status.busy, 'BUSY', asked.whyBusy, true);
   }
   if (!pager.needsMaintenance) return;
   try {

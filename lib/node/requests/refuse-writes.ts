@@ -19,10 +19,11 @@ export function refuseWrites(
   end: number,
   sink: Sink,
   { status, message, code }: RequestRefusal,
+  alone = false,
 ): void {
   // A throw would reach the code that reads the client's socket, and would not stop the node.
   if (status === Status.ok) failed(new InvariantError('INTERNAL', `a refusal reports success: ${message}`));
-  else replies.refuseRun(bytes, start, end, sink, status, message, code);
+  else replies.refuseRun(bytes, start, end, sink, status, message, code, alone);
 }
 
 /**
@@ -45,7 +46,7 @@ export function refuseUnlessRepeat(
     (key === null
       ? undefined
       : state.answerOfKey(key, state.digestOf(bytes, commandStart(bytes, at, next), next)));
-  if (known === undefined) refuseWrites(deps, bytes, at, next, sink, refusal);
+  if (known === undefined) refuseWrites(deps, bytes, at, next, sink, refusal, refusal.status === Status.busy);
   else if (sink.out.position > MAX_REPEATED_BYTES) {
     replies.refuseRun(
       bytes,

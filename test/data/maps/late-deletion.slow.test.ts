@@ -105,6 +105,13 @@ t.test('more expired entries than one query passes', async (t) => {
     all(cache.list('', { timeoutMs: 20_000 })),
     all(client.maps('', { timeoutMs: 20_000 })),
   ];
+  // The lists would time out if these calls waited for them.
+  const stuck = ask(port, '/v1/maps/cache?after=a');
+  for (let n = 0; n < 10; n++) {
+    const calls = [cache.put('z', 1), client.map('other').put('k', n), client.map('other').get('k')];
+    t.equal((await Promise.all(calls))[2], n, 'a list that is refused delays no other call of its client');
+    t.equal((await ask(port, '/v1/maps/other/k')).status, 200, 'nor of another HTTP caller');
+  }
   areTimersLate = false;
   // The node looks at its timers again after a change.
   await cache.put('a', 2);
@@ -112,6 +119,7 @@ t.test('more expired entries than one query passes', async (t) => {
     (await entries).map(({ key }) => key),
     ['a', 'z'],
   );
+  t.equal((await stuck).status, 200);
   t.strictSame(await maps, [
     { name: 'cache', size: 2 },
     { name: 'm', size: 2 },
