@@ -64,17 +64,20 @@ t.test('a change without a time limit is sent with the longest one that nodes ac
   );
 });
 
-t.test('a member of an argument replaces no other argument, and no misplaced option is ignored', async (t) => {
-  const answers = [done];
-  const { admin } = (await setUp(t, answers)).client;
-  const address = 'host:1';
-  const refusals = [
-    [admin.replace(1, { id: 4, address } as never), /"id".*name the new node with "by"/],
-    [admin.replace(1, { by: 4, dryRun: true } as never), /"dryRun".*last argument/],
-    [admin.add({ id: 4, address, op: 'remove' } as never), /"op"/],
-    [admin.set({ copies: 2, expectedConfigIndex: 7 } as never), /"expectedConfigIndex"/],
-  ] as const;
-  await Promise.all(refusals.map(([call, message]) => t.rejects(call, { code: 'BAD_OPTION', message })));
-  t.equal(answers.length, 1, 'nothing was sent');
-  t.match(await admin.replace(1, { by: 4, address }, { dryRun: true }), { done: true });
-});
+t.test(
+  'a member of an argument replaces no other argument, and no misplaced option is ignored',
+  async (t) => {
+    const answers = [done];
+    const { admin } = (await setUp(t, answers)).client;
+    const address = 'host:1';
+    const refusals = [
+      [admin.replace(1, { id: 4, address } as never), /"id".*name the new node with "by"/],
+      [admin.replace(1, { by: 4, dryRun: true } as never), /"dryRun".*last argument/],
+      [admin.add({ id: 4, address, op: 'remove' } as never), /"op"/],
+      [admin.set({ copies: 2, expectedConfigIndex: 7 } as never), /"expectedConfigIndex"/],
+    ] as const;
+    await Promise.all(refusals.map(([call, message]) => t.rejects(call, { code: 'BAD_OPTION', message })));
+    t.equal(answers.length, 1, 'nothing was sent');
+    t.match(await admin.replace(1, { by: 4, address }, { dryRun: true }), { done: true });
+  },
+);

@@ -2,35 +2,28 @@
 // A write that the library makes automatically must not undo a later write of the program.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from '../support/tap.ts';
-import type { CallOptions } from '../../lib/client/options.ts';
 import { KeptEntry } from '../../lib/data/maps/client/kept-entry.ts';
+import type { PutOptions } from '../../lib/data/maps/client/replicated-map.ts';
 import { CacheWriter } from '../../lib/data/web/cache-writer.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
-import { until } from '../support/until.ts';
 
-for (const hasRate of [true, false])
-  t.test(`an update abandons a pending renewal only if that is unordered, rate: ${hasRate}`, async (t) => {
-    let renewal: CallOptions | undefined;
-    const put = async (_key: string, _value: number, options?: CallOptions): Promise<number> => {
-      if (options?.isRenewal !== true) return 1;
-      renewal = options;
-      return new Promise((_, reject) =>
-        options.signal?.addEventListener('abort', () => reject(new Error('aborted'))),
-      );
-    };
-    const entry = await KeptEntry.begin(
-      { put, delete: async () => true },
-      'k',
-      1,
-      { ttlMs: 1000 },
-      () => hasRate,
-    );
-    await until('a renewal', () => renewal !== undefined);
-    await entry.update(2);
-    t.equal(await entry.release(), true);
-    await nextTurn();
-    t.strictSame([renewal!.signal?.aborted === true, entry.signal.aborted], [hasRate, false]);
-  });
+t.test('a renewal that is overtaken by an update does not undo it', async (t) => {
+  const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+  const map = client.map('m');
+  const [sent, arrives] = [Promise.withResolvers<null>(), Promise.withResolvers<null>()];
+  let renewal: Promise<number> | undefined;
+  const put = (key: string, value: string, options: PutOptions): Promise<number> => {
+    if (options.isRenewal !== true || renewal !== undefined) return map.put(key, value, options);
+    sent.resolve(null);
+    return (renewal = arrives.promise.then(() => map.put(key, value, options)));
+  };
+  const entry = await KeptEntry.begin({ name: 'm', put }, client.partCalls, 'k', 'old', { ttlMs: 3000 });
+  await sent.promise;
+  await entry.update('new');
+  arrives.resolve(null);
+  await t.rejects(renewal!, { code: 'CONFLICT' });
+  t.strictSame([await map.get('k'), entry.signal.aborted, await entry.release()], ['new', false, true]);
+});
 
 t.test('two refused writes to a cache do not delete the value of a third', async (t) => {
   const test = await startTestNode();

@@ -169,7 +169,7 @@ export class MapCommand {
         to: Buffer.from(before!).toString('latin1'),
       });
     }
-    return { spans, ttlMs };
+    return { spans, ttlMs, isRenewal: op === MapOp.put && this.kept.number === 1 };
   }
 }
 

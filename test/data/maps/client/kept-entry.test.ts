@@ -2,6 +2,7 @@
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
+import type { StandardSchema } from '../../../../lib/util/standard-schema.ts';
 import { until } from '../../../support/until.ts';
 
 const node = await startOneNode(t);
@@ -60,4 +61,48 @@ t.test('an entry that was not put is not kept, and a closed client keeps none', 
   t.match(kept.signal.reason, { code: 'CLOSED' });
   await until('the entry has ended', async () => (await services.get('web-4')) === undefined);
   t.equal(await services.get('web-3'), undefined);
+});
+
+t.test('renewals overtake a write that waits, and do not undo an update behind it', async (t) => {
+  await using own = Client.local(node, { timeoutMs: 60_000 });
+  const self = await own.map('services').keep('web-6', 'old', { ttlMs: 1500 });
+  const validated = Promise.withResolvers<{ value: unknown }>();
+  const schema: StandardSchema = {
+    '~standard': { version: 1, vendor: 'test', validate: () => validated.promise },
+  };
+  const slow = own.map('slow', { schema }).put('key', 1);
+  const awaitRenewal = async (): Promise<string | undefined> => {
+    const { revision } = (await services.entry('web-6'))!;
+    const isOver = async (): Promise<boolean> => (await services.entry('web-6'))?.revision !== revision;
+    await until('the entry has been renewed, or has expired', isOver);
+    return services.get('web-6');
+  };
+  t.equal(await awaitRenewal(), 'old');
+  const updated = self.update('new');
+  t.equal(await awaitRenewal(), 'old', 'the update keeps its place');
+  validated.resolve({ value: 1 });
+  await Promise.all([slow, updated]);
+  t.equal(await awaitRenewal(), 'new');
+  t.equal(await self.release(), true);
+});
+
+t.test('a renewal restores an entry that has been deleted or replaced', async (t) => {
+  await using self = await services.keep('web-7', 'mine', { ttlMs: 300 });
+  for (const change of [() => services.delete('web-7'), () => services.put('web-7', 'other')]) {
+    await change();
+    await until('it is back', async () => (await services.get('web-7')) === 'mine');
+  }
+  t.notOk(self.signal.aborted);
+});
+
+t.test('a release is sent although the client closes at once', async (t) => {
+  for (const updates of [false, true]) {
+    const own = Client.local(node);
+    const self = await own.map('services').keep('web-8', 'a');
+    const updated = updates ? self.update('b') : undefined;
+    const released = self.release();
+    await own.close();
+    await updated;
+    t.strictSame([await released, await services.get('web-8')], [true, undefined]);
+  }
 });
