@@ -108,10 +108,11 @@ t.test('more expired entries than one query passes', async (t) => {
   // The lists would time out if these calls waited for them.
   const stuck = ask(port, '/v1/maps/cache?after=a');
   for (let n = 0; n < 10; n++) {
-    const calls = [cache.put('z', 1), client.map('other').put('k', n), client.map('other').get('k')];
+    const calls = [cache.put('z', 1), client.map('m').put('k', n), client.map('m').get('k')];
     t.equal((await Promise.all(calls))[2], n, 'a list that is refused delays no other call of its client');
-    t.equal((await ask(port, '/v1/maps/other/k')).status, 200, 'nor of another HTTP caller');
+    t.equal((await ask(port, '/v1/maps/m/k')).status, 200, 'nor of another HTTP caller');
   }
+  await client.map('m').delete('k');
   areTimersLate = false;
   // The node looks at its timers again after a change.
   await cache.put('a', 2);
