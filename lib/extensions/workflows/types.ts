@@ -324,6 +324,9 @@ export interface RunSteps<Events = AnyEvents> {
   /**
    * Restarts the run with a new input and an empty journal. It keeps its ID, and the events that it has not
    * received. Write `return run.continueAsNew(input)`.
+   *
+   * If an event went to a callback or an `async` function that may only have returned it to the loser of a race, the run is
+   * held. `resume` then passes that event on.
    */
   continueAsNew(input: unknown): Promise<never>;
 }

@@ -6,7 +6,7 @@ import { until } from '../../support/until.ts';
 import { DAY_MS, heldFor, parked, working } from './support/rig.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 
-expectWarnings(t, 'CORDWOOD_WORKFLOW_RACE', 'CORDWOOD_WORKFLOW_EVENT');
+expectWarnings(t, 'CORDWOOD_WORKFLOW_RACE');
 
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -109,21 +109,6 @@ t.test('a worker warns of a Promise.race in its code', async (t) => {
   );
   await until('the warning has come', () => warnings.length > 0);
   t.match(warnings[0], /^CORDWOOD_WORKFLOW_RACE: the workflow "plain" uses Promise.race.*use run.race/);
-});
-
-t.test('a worker warns of an event that may have gone to the loser of a race', async (t) => {
-  const flow = client.workflow('outlived', async (run, isLast: boolean) => {
-    if (isLast) return undefined;
-    const stopped = run.waitFor('stop').then(() => 'stopped');
-    await run.race('race', { stopped: () => stopped, due: () => 0 });
-    await run.waitFor('next');
-    return run.continueAsNew(true);
-  });
-  const id = await flow.start(false);
-  for (const event of ['stop', 'next']) await flow.send(id, event);
-  working(t, flow);
-  await until('the warning has come', () => warnings.length > 1);
-  t.match(warnings[1], /^CORDWOOD_WORKFLOW_EVENT: the workflow wait "stop"/);
 });
 
 t.test('a fix does not ship after a refund that an error of the code has caused', async (t) => {

@@ -276,6 +276,40 @@ t.test('continueAsNew keeps the events that waits have taken and no code has rea
       [2],
     ],
     handled: [(_, wait) => void wait.finally(() => 0), [2]],
+    'handled, with a catch': [(_, wait) => void wait.then(() => 0).catch(() => 0), [2]],
+    'only caught': [(_, wait) => void wait.catch(() => 0), [1, 2]],
+    'caught, and lost': [
+      (run, wait) => {
+        const caught = wait.catch(() => 0);
+        return run.race('race', { a: () => caught, b: () => 0 });
+      },
+      [1, 2],
+    ],
+    'converted, and won a later race': [
+      async (run, wait) => {
+        const converted = wait.then(String);
+        await run.race('first', { a: () => converted, b: () => 0 });
+        await run.race('second', { a: () => converted, b: () => run.sleep('late', DAY_MS) });
+      },
+      [2],
+    ],
+    'used by a function, and awaited again': [
+      async (run, wait) => {
+        const used = (async () => String(await wait))();
+        await run.race('race', { a: () => used, b: () => 0 });
+        await used;
+        await wait;
+      },
+      [2],
+    ],
+    'won beside a race in the loser': [
+      (run, wait) =>
+        run.race('race', {
+          a: () => wait,
+          b: () => run.race('inner', { only: () => 0 }).then(() => run.sleep('late', DAY_MS)),
+        }),
+      [2],
+    ],
   };
   const flow = client.workflow('carried', async (run, use: string | null) => {
     if (use === null) {
@@ -302,6 +336,50 @@ t.test('continueAsNew keeps the events that waits have taken and no code has rea
       await flow.delete(id);
     }
 });
+
+t.test(
+  'an event that may only have reached a loser holds the run, and passes on when it is resumed',
+  async (t) => {
+    t.capture(process, 'emitWarning');
+    const next = async (run: WorkflowRun): Promise<never> => {
+      await run.sleep('settle', DAY_MS);
+      return run.continueAsNew(true);
+    };
+    const lose = (run: WorkflowRun, stopped: Promise<unknown>): Promise<never> =>
+      run.race('race', { stopped: () => stopped, due: () => 0 }).then(() => next(run));
+    const codes: Record<string, (run: WorkflowRun, isLast: boolean) => unknown> = {
+      callback: (run, isLast) => (isLast ? run.waitFor('stop') : lose(run, run.waitFor('stop').then(String))),
+      function: (run, isLast) =>
+        isLast ? run.waitFor('stop') : lose(run, (async () => String(await run.waitFor('stop')))()),
+      'slow loser': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const stopped = run.waitFor('stop').then(String);
+        await run.race('race', {
+          stopped: () => Promise.all([stopped, run.sleep('slow', 9 * DAY_MS)]),
+          due: () => run.sleep('due', DAY_MS),
+        });
+        return run.continueAsNew(true);
+      },
+      plain: async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        await Promise.race([run.waitFor('stop'), run.step('due', () => 0)]);
+        return next(run);
+      },
+    };
+    for (const [name, code] of Object.entries(codes)) {
+      const flow = client.workflow(`outlived ${name}`, code);
+      working(t, flow);
+      const id = await flow.start(false);
+      await parked(flow);
+      await flow.send(id, 'stop', 'too dear');
+      await parked(flow);
+      await clock.advance(2 * DAY_MS);
+      t.match(await heldFor(flow, id), /the event of the wait.*"stop" may only have reached the loser/, name);
+      await flow.resume(id);
+      t.equal(await flow.result(id), 'too dear', name);
+    }
+  },
+);
 
 t.test(
   'if the workers were away, a branch whose events have all come in time beats its deadline',

@@ -135,6 +135,14 @@ export function unawaited(place: string): HoldCause {
   return { kind: 'held', reason, step: parsePlace(place).name };
 }
 
+export function doubtfulEvent(place: string): HoldCause {
+  const reason =
+    `the code calls continueAsNew, but the event of ${describePlace(place)} may only have reached the loser of a race. ` +
+    'Resume the run to pass the event to the next round. To prevent this hold, start the wait inside a branch of run.race. ' +
+    'If the code has used the event, await the promise of waitFor again before continueAsNew';
+  return { kind: 'held', reason, step: parsePlace(place).name };
+}
+
 /** `what` continues a sentence whose subject is the step. */
 export function faultyStep(
   place: string,

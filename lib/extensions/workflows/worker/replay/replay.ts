@@ -13,6 +13,7 @@ import { Course, describePlace, hasEffect } from './course.ts';
 import {
   changedWait,
   divergence,
+  doubtfulEvent,
   hidesUndoing,
   type HoldCause,
   isIntended,
@@ -74,7 +75,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected ending: Ending | undefined;
   protected isOver = false;
   protected isTurnDue = false;
-  readonly #unread = new UnreadEvents(this.branches);
+  readonly #unread: UnreadEvents;
   readonly #added: AddedSteps;
   /** The steps and children whose results the code has not received yet. */
   readonly #open = new Set<Step>();
@@ -103,6 +104,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.isRollback = version > definition.version;
     this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed);
     this.results = new ResultOrder(records.values(), undoFrom);
+    this.#unread = new UnreadEvents(this.branches, definition.plainRace !== undefined);
     this.#added = new AddedSteps(records.values(), this.results.highest);
     this.names = new StepNames(round, records);
     this.course = new Course(
@@ -318,11 +320,14 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.save(step, record, turn, messageKey);
   }
 
-  /** Ends the run as its code says, unless that has left out steps of the journal, or has not awaited some. */
+  /** Ends the run as its code says, unless that has left out steps of the journal, has not awaited some, or may miss an event. */
   conclude(ending: Ending): void {
-    const open = this.journal.isResumed ? undefined : this.openPlace;
+    const open = this.openPlace;
+    const [doubtful] = ending.kind === 'continued' ? this.#unread.find().doubtful : [];
     if (!this.course.isComplete) this.end(divergence('ends', this.course.missed));
-    else this.end(open === undefined ? ending : unawaited(open));
+    else if (this.journal.isResumed) this.end(ending);
+    else if (open !== undefined) this.end(unawaited(open));
+    else this.end(doubtful === undefined ? ending : doubtfulEvent(doubtful.place));
   }
 
   /** Returns the hold for an error of the code; undefined if the error needs no hold. */

@@ -1,17 +1,43 @@
-import { warnOnce } from '../../../../util/warn-once.ts';
-import type { Message, StepRecord } from '../../layout.ts';
+import type { Message } from '../../layout.ts';
 import type { Branch, Branches } from './branch.ts';
 import { hasLost, type Step } from './step.ts';
 
 type Handler<Value, Result> = ((value: Value) => Result | PromiseLike<Result>) | null | undefined;
 
-/** The promise of a wait, which tells when it is read. Unlike with a plain one, `await` calls its `then`. */
-class WaitPromise extends Promise<unknown> {
-  readonly #read: () => Promise<unknown>;
+/** One call of `then` on the promise of a wait, or on a promise that such a call has returned. */
+interface Read {
+  /** Undefined stands for code outside of all races. */
+  readonly reader: Branch | undefined;
+  /** How many races had ended. */
+  readonly at: number;
+  /** False for `catch`, which gets no event. */
+  readonly hasCallback: boolean;
+  /** The last read whose callback gets the event before this one. */
+  readonly earlier: Read | undefined;
+  /** Whether it is the `earlier` of another callback, so that it may only have passed the event on. */
+  isFollowed: boolean;
+}
 
-  constructor(read: () => Promise<unknown>) {
+type OnRead = (origin: Read | undefined, hasCallback: boolean) => Read;
+
+interface Wait {
+  /** Those with a callback. */
+  readonly reads: Read[];
+  /** How many races had ended when it got its result. */
+  endedAt?: number;
+}
+
+/** A promise that tells when it is read, as do those that follow from it. Unlike with a plain one, `await` calls its `then`. */
+class WatchedPromise extends Promise<unknown> {
+  readonly #result: Promise<unknown>;
+  readonly #onRead: OnRead;
+  readonly #origin: Read | undefined;
+
+  constructor(result: Promise<unknown>, onRead: OnRead, origin?: Read) {
     super(() => undefined);
-    this.#read = read;
+    this.#result = result;
+    this.#onRead = onRead;
+    this.#origin = origin;
   }
 
   static override get [Symbol.species](): PromiseConstructor {
@@ -22,62 +48,83 @@ class WaitPromise extends Promise<unknown> {
     onDone?: Handler<unknown, Done>,
     onFailed?: Handler<unknown, Failed>,
   ): Promise<Done | Failed> {
-    return this.#read().then(onDone, onFailed);
+    const read = this.#onRead(this.#origin, typeof onDone === 'function');
+    const result = this.#result;
+    const unlessLost = (): Promise<unknown> => (isLost(read) ? new Promise(() => undefined) : result);
+    const source =
+      read.earlier === undefined && read.reader !== undefined ? result.then(unlessLost, unlessLost) : result;
+    return new WatchedPromise(source.then(onDone, onFailed), this.#onRead, read) as Promise<Done | Failed>;
   }
 }
 
-interface Wait {
-  /** Undefined stands for code outside of all races. */
-  readonly readers: Set<Branch | undefined>;
-  /** How many races had ended when it was last read, and when it got its result. */
-  readAt: number;
-  endedAt?: number;
+/** The events that a round has taken, and may not have received. */
+export interface Unread {
+  /** No code has seen these. */
+  readonly unseen: readonly Step[];
+  /** A callback or an `async` function got these, and may have used them, or only returned them to the loser of a race. */
+  readonly doubtful: readonly Step[];
 }
 
 /**
- * Finds the events that waits have taken, and that have not reached the code. A wait that was begun before a race still takes
- * its event after it has lost, and `continueAsNew` would delete that with the journal.
+ * Finds the events that waits have taken, and that have not provably reached the code. A wait that was begun before a race still
+ * takes its event after it has lost, and `continueAsNew` would delete that with the journal.
  */
 export class UnreadEvents {
   readonly #branches: Branches;
+  readonly #hasPlainRace: boolean;
   readonly #waits = new Map<Step, Wait>();
-  #races = 0;
+  /** The races that have ended, in that order. */
+  readonly #races: Step[] = [];
 
-  constructor(branches: Branches) {
+  /** @param hasPlainRace the code calls `Promise.race`, so any result may have ended a race */
+  constructor(branches: Branches, hasPlainRace: boolean) {
     this.#branches = branches;
+    this.#hasPlainRace = hasPlainRace;
   }
 
   /** Returns the promise that the code gets for a wait. */
   watch(step: Step, result: Promise<unknown>): Promise<unknown> {
-    const wait: Wait = { readers: new Set(), readAt: 0 };
+    const wait: Wait = { reads: [] };
     this.#waits.set(step, wait);
-    return new WaitPromise(() => {
+    return new WatchedPromise(result, (origin, hasCallback) => {
+      const earlier = origin?.hasCallback === true ? origin : origin?.earlier;
+      if (earlier !== undefined && hasCallback) earlier.isFollowed = true;
       const reader = this.#branches.current;
-      wait.readers.add(reader);
-      wait.readAt = this.#races;
-      if (reader === undefined) return result;
-      const unlessLost = (): Promise<unknown> =>
-        reader.defeat === undefined ? result : new Promise(() => undefined);
-      return result.then(unlessLost, unlessLost);
+      const read = { reader, at: this.#races.length, hasCallback, earlier, isFollowed: false };
+      if (hasCallback) wait.reads.push(read);
+      return read;
     });
   }
 
   noteResult(step: Step): void {
     const wait = this.#waits.get(step);
-    if (wait !== undefined) wait.endedAt = this.#races;
-    else if (step.record!.winner !== undefined) this.#races++;
+    if (wait !== undefined) wait.endedAt = this.#races.length;
+    if (this.#hasPlainRace || step.record!.winner !== undefined) this.#races.push(step);
   }
 
-  /** Returns them in the order in which they were taken. A branch keeps what it had received before it lost. */
-  list(): Message[] {
-    const unread: StepRecord[] = [];
-    for (const [step, { readers, readAt, endedAt }] of this.#waits) {
+  /** A branch keeps what it had received before it lost. */
+  find(): Unread {
+    // A replay does not see the races inside a loser end, so they never count.
+    const counted = [0];
+    for (const race of this.#races) counted.push(counted.at(-1)! + Number(!hasLost(race)));
+    const [unseen, doubtful]: [Step[], Step[]] = [[], []];
+    for (const [step, { reads, endedAt }] of this.#waits) {
       if (step.record?.event === undefined || (endedAt !== undefined && hasLost(step))) continue;
-      if (endedAt === undefined || [...readers].every((reader) => reader?.defeat !== undefined))
-        unread.push(step.record);
-      else if (endedAt > readAt && step.branch === undefined) warnOfOutlived(step.name);
+      // A reader that was still waiting when a race ended may have been waiting for a loser.
+      const hasReceived = (read: Read): boolean =>
+        !read.isFollowed && !isLost(read) && counted[endedAt!]! <= counted[read.at]!;
+      if (endedAt === undefined || reads.every((read) => read.earlier !== undefined || isLost(read)))
+        unseen.push(step);
+      else if (!reads.some(hasReceived)) doubtful.push(step);
     }
-    return unread
+    return { unseen, doubtful };
+  }
+
+  /** Returns the events for the next round, in the order in which they were taken. */
+  list(): Message[] {
+    const { unseen, doubtful } = this.find();
+    return [...unseen, ...doubtful]
+      .map(({ record }) => record!)
       .sort((a, b) => a.order! - b.order!)
       .map(({ state, event, value, endedMs }) => ({
         event,
@@ -89,15 +136,6 @@ export class UnreadEvents {
   }
 }
 
-/**
- * Only warns, because the awaiting function may have used the event, or may only have returned it to a branch
- * that had lost.
- */
-function warnOfOutlived(wait: string): void {
-  warnOnce(
-    'CORDWOOD_WORKFLOW_EVENT',
-    `the workflow wait ${JSON.stringify(wait)} was still pending after a race ended, and ` +
-      'delivered its event to a function that had awaited it earlier. continueAsNew does not ' +
-      'carry that event over: start the wait inside a branch of the race',
-  );
+function isLost({ reader }: Read): boolean {
+  return reader?.defeat !== undefined;
 }
