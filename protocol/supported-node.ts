@@ -1,12 +1,12 @@
 /**
  * Returns why this package cannot run on a version of Node, or null. `engines` in package.json lists the supported
  * versions, but npm only warns about others. Older versions lack features that a node may first use long after its start,
- * and before 26.3.1, TLS does not check host names correctly.
+ * and before 26.10.0, the zstd decoder returns only a part of some inputs.
  *
  * Old versions must be able to parse this file and everything loaded before it, so use no syntax later than ES2019.
  */
 export function nodeProblem(version: string): string | null {
-  const [major = 0, minor = 0, patch = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
-  const runs = (major - 26 || minor - 3 || patch - 1) >= 0;
-  return runs ? null : `Node ${version} is not supported: Cordwood needs Node 26.3.1 or later`;
+  const [major = 0, minor = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
+  const runs = (major - 26 || minor - 10) >= 0;
+  return runs ? null : `Node ${version} is not supported: Cordwood needs Node 26.10.0 or later`;
 }

@@ -117,10 +117,10 @@ t.test('types come before code in every export', async (t) => {
 
 t.test('an ES module, on the versions of Node that have what it needs', async (t) => {
   t.equal(manifest.type, 'module');
-  t.equal(manifest.engines.node, '>=26.3.1');
-  for (const version of ['26.3.1', '26.4.0', '26.15.1', '27.0.0', '28.0.0-nightly1'])
+  t.equal(manifest.engines.node, '>=26.10.0');
+  for (const version of ['26.10.0', '26.15.1', '27.0.0', '28.0.0-nightly1'])
     t.equal(nodeProblem(version), null, version);
-  for (const version of ['0.12.18', '20.20.2', '24.17.0', '25.9.9', '26.2.9', '26.3.0'])
+  for (const version of ['0.12.18', '20.20.2', '24.17.0', '25.9.9', '26.3.1', '26.9.0'])
     t.match(nodeProblem(version), `Node ${version} is not supported`);
 });
 

@@ -37,7 +37,7 @@ jobs:
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
         # The oldest and the latest supported release.
-        node: [26.3.1, 26]
+        node: [26.10.0, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     steps:

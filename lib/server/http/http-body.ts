@@ -42,7 +42,11 @@ export function readBody(
   if (!isSmall || headers['transfer-encoding'] !== undefined)
     return streamBody(incoming, maxBytes, reservation);
   return new Promise((resolve, reject) => {
-    const finish = (): void => resolve(bufferedBody(incoming));
+    const finish = (): void => {
+      const body = bufferedBody(incoming);
+      if (body.length === announced) resolve(body);
+      else reject(notWhole(body.length, announced));
+    };
     if (incoming.complete) {
       finish();
       return;
@@ -99,7 +103,9 @@ function streamBody(
       isWhole = true;
       const body = chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks);
       chunks.length = 0;
-      resolve(body);
+      const announced = Number(incoming.headers['content-length'] ?? body.length);
+      if (body.length === announced) resolve(body);
+      else reject(notWhole(body.length, announced));
     });
     const lost = (): void => {
       // Every request closes at its end, and an error costs several microseconds.
@@ -112,6 +118,12 @@ function streamBody(
 
 function tooLarge(maxBytes: number): CordwoodError {
   return new CordwoodError('TOO_LARGE', `the body is larger than ${maxBytes} bytes`);
+}
+
+/** Node's parser passes only whole bodies, so this guards against a change in how Node hands them over. */
+function notWhole(bytes: number, announced: number): CordwoodError {
+  const message = `${bytes} bytes of the body were read, but Content-Length is ${announced}. The request was not executed`;
+  return new CordwoodError('MALFORMED', message);
 }
 
 function clientGone(): CordwoodError {

@@ -45,6 +45,23 @@ t.test('a small body that arrives in several packets is stored whole', async (t)
   t.equal((await ask(port, '/sPop', { body: 's' })).text, 'birch and oak\n');
 });
 
+t.test('a body that Node hands over only in part is refused', async (t) => {
+  const { port } = await openServer(t);
+  const loseBytes = (message: unknown): void => {
+    const { request } = message as { request: ArrivingRequest };
+    const push = request.push.bind(request);
+    if (request.url === '/sPush?format=text')
+      request.push = (chunk: Buffer | null) => push(chunk && chunk.subarray(0, -1));
+  };
+  subscribe('http.server.request.start', loseBytes);
+  t.teardown(() => void unsubscribe('http.server.request.start', loseBytes));
+  for (const bytes of [10, 100_000]) {
+    const answer = await ask(port, '/sPush?format=text', { body: `s,${'x'.repeat(bytes)}` });
+    t.match(answer, { status: 400, text: /but Content-Length is/ }, `${bytes} bytes`);
+  }
+  t.equal((await ask(port, '/v1/stacks/s')).status, 404);
+});
+
 t.test('slow and silent uploads do not keep others out', async (t) => {
   const { port, server } = await openServer(t);
   for (let i = 0; i < 40; i++) begin(t, port, i % 2 === 0 ? 0 : 100_000);

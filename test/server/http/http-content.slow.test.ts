@@ -40,6 +40,30 @@ t.test('a compressed body is stored uncompressed', async (t) => {
   t.equal((await ask(port, '/sPop', { body: 'z' })).text, '1,2\n');
 });
 
+t.test('a compressed body is stored whole, or refused', async (t) => {
+  const [first, second] = [Buffer.from('birch'), Buffer.from(' and oak')];
+  const { zstdCompressSync: zstd } = zlib;
+  // pzstd writes such a frame before each frame of data.
+  const skippable = Buffer.from('502a4d180400000016000000', 'hex');
+  const cases: [name: string, coding: string, parts: Buffer[], stored: string | 400][] = [
+    ['two members', 'gzip', [gzipSync(first), gzipSync(second)], 'birch and oak'],
+    ['padding', 'gzip', [gzipSync(first), Buffer.alloc(9)], 'birch'],
+    ['a member after padding', 'gzip', [gzipSync(first), Buffer.alloc(9), gzipSync(second)], 400],
+    ['two streams', 'deflate', [deflateSync(first), deflateSync(second)], 400],
+    ['two raw streams', 'deflate', [deflateRawSync(first), deflateRawSync(second)], 400],
+    ['two streams', 'br', [brotliCompressSync(first), brotliCompressSync(second)], 400],
+    ['two frames', 'zstd', [zstd(first), zstd(second)], 'birch and oak'],
+    ['skippable frames', 'zstd', [skippable, zstd(first), skippable, zstd(second)], 'birch and oak'],
+    ['cut off', 'zstd', [zstd(first).subarray(0, -2)], 400],
+    ['cut off in the second header', 'zstd', [zstd(first), zstd(second).subarray(0, 2)], 400],
+    ['followed by text', 'zstd', [zstd(first), second], 400],
+  ];
+  for (const [name, coding, parts, stored] of cases) {
+    const headers = { 'content-encoding': coding, 'content-type': TEXT };
+    t.equal(await pushed(Buffer.concat(parts), headers), stored, `${coding}: ${name}`);
+  }
+});
+
 t.test('an invalid or unknown compression is refused', async (t) => {
   const ungzipped = { body: 'z,1', headers: { 'content-encoding': 'gzip' } };
   t.match(errorOf(await ask(port, '/sPush', ungzipped)), { code: 'MALFORMED', outcome: 'not_applied' });
