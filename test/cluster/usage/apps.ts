@@ -24,15 +24,36 @@ function testPlace(t: Test): string {
 }
 
 t.setTimeout(900_000);
-t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
-  install('jest@30', 'vitest@5');
+t.test('Vitest, with fake timers', { timeout: 300_000 }, async (t) => {
+  install('vitest@5');
   const { dir, node } = open('tests', { NO_COLOR: '1' });
   fs.renameSync(path.join(dir, 'mails.vitest.js'), path.join(dir, 'mails.test.js'));
   const vitest = await node(path.join(modules, 'vitest/vitest.mjs'), 'run', '--testTimeout=60000');
   t.match(vitest, { code: 0, stdout: /Tests +1 passed/ }, 'Vitest');
+});
+
+t.test('Jest, with fake timers and with a server', { timeout: 300_000 }, async (t) => {
+  install('jest@30');
+  const { dir, node } = open('tests', { NO_COLOR: '1' });
+  fs.writeFileSync(
+    path.join(dir, 'server.jest.cjs'),
+    `const { startTestNode } = require('cordwood/testing');
+    const { startServer } = require('cordwood/server');
+    test('HTTP is served', async () => {
+      const cordwood = await startTestNode();
+      const server = await startServer({ node: cordwood.node, listen: { port: 0 } });
+      try {
+        for (const path of ['/healthz', '/metrics', '/ui/', '/v1/stacks'])
+          expect((await fetch('http://' + server.address + path)).status).toBe(200);
+      } finally {
+        await server.close();
+        await cordwood.close();
+      }
+    });`,
+  );
   const settings = ['--testMatch=**/*.jest.cjs', '--testTimeout=60000', `--cacheDirectory=${scratch}/jest`];
   const jest = await node(path.join(modules, 'jest/bin/jest.js'), ...settings);
-  t.match(jest, { code: 0, stderr: /Tests: +1 passed/ }, 'Jest');
+  t.match(jest, { code: 0, stderr: /Tests: +2 passed/ }, 'Jest');
 });
 
 t.test('webpack', { timeout: 300_000 }, async (t) => {
