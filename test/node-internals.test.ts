@@ -1,14 +1,21 @@
 // Each test fails if a new version of Node changes something undocumented that docs/internals/node-internals.md lists.
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
-import { createServer as createHttpServer } from 'node:http';
-import type { Socket } from 'node:net';
+import { closeSync, constants, openSync, readFileSync, readSync, writeSync } from 'node:fs';
+import { createServer as createHttpServer, type ServerResponse } from 'node:http';
+import type { AddressInfo, Socket } from 'node:net';
+import { createServer as createHttpsServer } from 'node:https';
 import { createInterface } from 'node:readline';
 import { addAbortSignal, PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect, Server, type TLSSocket } from 'node:tls';
+import { Worker } from 'node:worker_threads';
+import { HttpAsker } from '../bin/cluster/ask-node.ts';
+import { DirectStage } from '../lib/log/disk/direct-file.ts';
+import { isPassingFault } from '../lib/log/disk/fault-wait.ts';
+import { isExhaustion } from '../lib/machine/faults/callback-faults.ts';
+import { oldGenerationBytes } from '../lib/node/shortage/memory-limits.ts';
 import { DirectAckSocket } from '../lib/log/thread/direct-ack-socket.ts';
 import { processMemory } from '../lib/node/shortage/process-memory.ts';
 import { nameRemote, remoteOf } from '../lib/server/proxies.ts';
@@ -21,11 +28,13 @@ import { Preloads } from '../lib/util/preloads.ts';
 import { moduleUrl } from './support/module-path.ts';
 import { root } from './support/root.ts';
 import { socketPair } from './support/socket-pair.ts';
+import { testDir } from './support/test-dir.ts';
 import { tlsPair } from './support/tls-pair.ts';
 import t from './support/tap.ts';
 import { until } from './support/until.ts';
 
 const UNIX = { skip: process.platform === 'win32' && 'sockets have no descriptors on Windows' };
+const LINUX = { skip: process.platform !== 'linux' && 'only Linux has this' };
 const ACK = Buffer.from('ack');
 const ignore = (): void => undefined;
 
@@ -223,4 +232,114 @@ t.test('a thread names the options that it refuses', async (t) => {
     return tried;
   });
   t.strictSame(flags.execArgv, ['--conditions', 'app']);
+});
+
+function errorOf(fail: () => unknown): unknown {
+  try {
+    return fail();
+  } catch (error) {
+    return error;
+  }
+}
+
+t.test("V8's errors for a lack of stack or memory are recognised by their texts", async (t) => {
+  const recurse = (): number => recurse() + 1;
+  const huge = 2 ** 52;
+  const failures = [
+    recurse,
+    () => new ArrayBuffer(huge),
+    () => new Uint8Array(huge),
+    () => Buffer.alloc(huge),
+    () => new ArrayBuffer(1).transfer(huge),
+  ];
+  for (const fail of failures) t.ok(isExhaustion(errorOf(fail)), String(fail));
+  t.notOk(isExhaustion(errorOf(() => new ArrayBuffer(-1))), 'a mistake that every replica makes');
+});
+
+t.test('a resizable buffer is aligned for O_DIRECT', LINUX, async (t) => {
+  const { O_CREAT, O_DIRECT, O_WRONLY } = constants;
+  const fd = errorOf(() => openSync(`${testDir(t)}/direct`, O_CREAT | O_WRONLY | O_DIRECT));
+  if (typeof fd !== 'number') return void t.pass('O_DIRECT', { skip: 'this file system lacks it' });
+  t.teardown(() => closeSync(fd));
+  for (let i = 0; i < 4; i++) t.equal(writeSync(fd, new DirectStage().bytes, 0, 4096, 0), 4096);
+});
+
+t.test('the messages of errors have EIO and EMFILE, also those of a thread', LINUX, async (t) => {
+  // No process has memory at the address 0.
+  const fd = openSync('/proc/self/mem', 'r');
+  t.teardown(() => closeSync(fd));
+  const { message } = errorOf(() => readSync(fd, Buffer.alloc(1), 0, 1, 0)) as Error;
+  t.ok(isPassingFault(new Error(message)), message);
+  const program = `
+    const { Worker } = require('node:worker_threads');
+    const report = ({ message }) => fs.writeSync(1, message + '\\n');
+    try { for (;;) fs.openSync('/dev/null'); } catch (error) { report(error); }
+    try { new Worker('', { eval: true }).on('error', report); } catch (error) { report(error); }`;
+  const limited = ['-c', 'ulimit -n 64 && exec "$@"', 'sh', process.execPath, '-e', program];
+  const messages = execFileSync('sh', limited, { encoding: 'utf8' }).trimEnd().split('\n');
+  t.strictSame(
+    messages.map((each) => isPassingFault(new Error(each))),
+    [true, true],
+    messages.join('; '),
+  );
+});
+
+t.test("the estimate of V8's old generation is not above its real limit", async (t) => {
+  const program = `
+    const { parentPort, resourceLimits } = process.getBuiltinModule('node:worker_threads');
+    const { heap_size_limit } = process.getBuiltinModule('node:v8').getHeapStatistics();
+    parentPort.postMessage([heap_size_limit, resourceLimits.maxOldGenerationSizeMb]);`;
+  const thread = new Worker(program, { eval: true, execArgv: [] });
+  const [[totalBytes, oldMib]] = (await once(thread, 'message')) as [[number, number]];
+  const share = oldGenerationBytes(totalBytes, '') / (oldMib * 2 ** 20);
+  t.ok(share > 0.75 && share <= 1, `the estimate is ${share} of the limit`);
+});
+
+t.test('shouldKeepAlive closes a connection, and a faked drain reaches its listeners', async (t) => {
+  const { dialled, accepted } = await socketPair(t);
+  const server = createHttpServer({ keepAliveTimeout: 0 });
+  server.emit('connection', accepted);
+  dialled.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+  const [, response] = (await once(server, 'request')) as [unknown, ServerResponse];
+  t.equal(response.shouldKeepAlive, true);
+  response.shouldKeepAlive = false;
+  response.once('drain', () => response.end('drained')).emit('drain');
+  t.match(await text(dialled), /Connection: close\r\n.*drained$/s);
+});
+
+t.test("a resume listener can keep a connection of Node's HTTP server paused", async (t) => {
+  const { dialled, accepted } = await socketPair(t);
+  const server = createHttpServer();
+  let [requests, isHeld] = [0, true];
+  server.on('request', () => requests++).emit('connection', accepted);
+  accepted.on('resume', () => isHeld && accepted.pause());
+  await nextTurn();
+  await once(accepted.pause().resume(), 'resume');
+  await new Promise((resolve) => dialled.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n', resolve));
+  // Bytes that were sent later on another connection have arrived, so these would have, too.
+  const other = await socketPair(t);
+  other.dialled.write('x');
+  await once(other.accepted, 'data');
+  t.equal(requests, 0);
+  isHeld = false;
+  accepted.resume();
+  await until('the request', () => requests === 1);
+});
+
+t.test('an HTTP request takes a TLS socket that is still connecting', async (t) => {
+  const authority = createAuthority('test', 2);
+  const own = issueCertificate(authority, {
+    commonName: 'node 1',
+    hosts: ['127.0.0.1'],
+    usages: ['server'],
+    days: 1,
+  });
+  const server = createHttpsServer({ cert: own.certificate, key: own.key }, (_, response) =>
+    response.end('oak'),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const asker = new HttpAsker({ addresses: [address], tls: { ca: authority.certificate } });
+  t.equal(await text(await (await asker.send(address, '/', 30_000, {})).response), 'oak');
 });
