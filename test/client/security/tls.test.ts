@@ -9,6 +9,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { Client, type ClientOptions } from '../../../lib/client/index.ts';
 import { createAuthority, issueCertificate } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { nodeUri, userUri } from '../../../lib/transport/certificates/certificate-names.ts';
+import { OFFERED_CURVES } from '../../../lib/transport/certificates/read-certificates.ts';
 import { ClientTls } from '../../../lib/client/security/client-tls.ts';
 import { parseAddress } from '../../../protocol/address.ts';
 import { issueWithOpenssl, lacksOpenssl } from '../../transport/certificates/support/openssl.ts';
@@ -229,4 +230,20 @@ t.test('the error says that a server requires a client certificate', async (t) =
       message: /tls\.certs|CONNECTION/,
     },
   );
+});
+
+t.test('with TLS 1.2, the error also says that a server requires a client certificate', async (t) => {
+  const strict = createTlsServer({ ...server(), ca, requestCert: true, maxVersion: 'TLSv1.2' });
+  await once(strict.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => strict.close());
+  const addresses = [`https://127.0.0.1:${(strict.address() as AddressInfo).port}`];
+  await t.rejects(Client.connect({ addresses, tls: { ca } }), { message: /requires a client certificate/ });
+});
+
+t.test('clients and nodes offer the post-quantum key exchange', async (t) => {
+  const hybrid = 'X25519MLKEM768';
+  t.equal(OFFERED_CURVES.split(':')[0], hybrid);
+  const cluster = await clusterWith(t, { ...server(), ecdhCurve: hybrid });
+  await using client = await Client.connect({ addresses: cluster.addresses, tls: { ca } });
+  t.equal(await client.stack('s').push(1), 1);
 });
