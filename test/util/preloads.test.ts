@@ -34,3 +34,15 @@ t.test('a thread starts with only its loader if two other preloads fail', async 
   );
   t.match(later.advice, /threads \(--require=pnp\).*without .*\(--require=agent, --require=exporter\)/);
 });
+
+t.test("the advice names Node's config file, whose preloads a thread cannot omit", async (t) => {
+  const { execArgv } = process;
+  t.teardown(() => void (process.execArgv = execArgv));
+  preload();
+  process.execArgv = [];
+  t.equal(new Preloads(false).advice, '');
+  for (const flag of ['--config-file=a.json', '--experimental-default-config-file']) {
+    process.execArgv = [flag];
+    t.match(new Preloads(false).advice, /its config file preloads/, flag);
+  }
+});

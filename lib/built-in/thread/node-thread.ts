@@ -5,6 +5,7 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
 import type { ChannelScope } from '../../client/link/local-channel.ts';
 import { threadSource } from '../../log/thread/worker-thread.ts';
+import { refusePermissionModel } from '../../util/permission-model.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { lendMemoryShare } from '../../node/shortage/process-memory.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
@@ -48,6 +49,7 @@ export class NodeThread {
 
   /** @throws CordwoodError `LOG_FAILED` if the package is incomplete */
   static async start(logger: Logger | undefined): Promise<NodeThread> {
+    refusePermissionModel();
     checkWorkingDirectory();
     const source = threadSource('node-worker', '../', import.meta.url);
     const preloads = new Preloads(typeof source !== 'string');

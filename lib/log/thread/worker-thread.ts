@@ -8,6 +8,7 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { Preloads, type ThreadFlags } from '../../util/preloads.ts';
 import { withPrivatePort } from '../../util/private-port.ts';
 import { makeRoomForThread, refillReserve } from '../disk/descriptor-reserve.ts';
+import { refusePermissionModel } from '../../util/permission-model.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { pageProgram } from './page-program.ts';
 import { portableProgram } from './portable-programs.ts';
@@ -130,6 +131,7 @@ type StartedThread = Omit<TaskThread, 'prepare'> & { readonly preloads: Preloads
 
 /** @param mayWait whether the task can wait for this thread's event loop, as it must to survive a preload that fails */
 function newThread(name: WorkerName, mayWait: boolean): StartedThread {
+  refusePermissionModel();
   checkWorkingDirectory();
   const source = PROGRAMS[name] ?? threadSource(name, './', import.meta.url);
   const preloads = new Preloads(typeof source !== 'string');

@@ -69,8 +69,7 @@ export function isChanging({ config, configIndex, commitIndex }: RaftCore): bool
 
 /** @throws CordwoodError `NOT_LEADER` */
 export function mustLead({ role }: RaftCore): void {
-  if (role !== 'leader')
-    throw new CordwoodError('NOT_LEADER', 'this node is not the leader; no voter was changed');
+  if (role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node is not the leader');
 }
 
 /** Whether `target` is the configuration in force, and committed. */
