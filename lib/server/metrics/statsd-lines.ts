@@ -14,6 +14,8 @@ const NAME_LABELS = new Set(['namespace', 'stack', 'queue', 'schedule', 'workflo
 const NOT_IN_NAMES = /[^A-Za-z0-9_-]+/g;
 /** These end a tag or a line, or begin the list of tags. */
 const NOT_IN_TAGS = /[,|#\s\p{Cc}]+/gu;
+/** Every daemon keeps these in a tag. The original one drops or replaces all others. */
+const KEPT_IN_TAGS = /^[\w.-]+$/;
 const HASH_DIGITS = 12;
 
 export interface LineFormat {
@@ -121,10 +123,10 @@ export class StatsdLines implements MetricSink {
     else this.tooLong.push(full.slice(0, 100));
   }
 
-  /** A name that loses characters gets a hash, so that it stays apart from other names. */
+  /** A name that loses characters, here or in the daemon, gets a hash, so that it stays apart from other names. */
   #escaped(label: string, text: string): string {
     const allowed = text.replaceAll(this.#format.tags === null ? NOT_IN_NAMES : NOT_IN_TAGS, '_') || '_';
-    if (allowed === text || !NAME_LABELS.has(label)) return allowed;
+    if ((allowed === text && KEPT_IN_TAGS.test(text)) || !NAME_LABELS.has(label)) return allowed;
     let hashed = this.#hashedNames.get(text);
     if (hashed === undefined) {
       hashed = `${allowed}-${createHash('sha256').update(text).digest('hex').slice(0, HASH_DIGITS)}`;

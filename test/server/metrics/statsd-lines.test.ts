@@ -102,7 +102,19 @@ t.test('datagrams contain whole lines and at most 1,432 bytes', async (t) => {
 });
 
 t.test('names that users choose stay distinct, and tags keep them where they can', async (t) => {
-  const names = ['mail', 'mail_high', 'mail.high', 'mail,high', 'mail high', '邮件', '日志', 'почта', '_'];
+  const names = [
+    'mail',
+    'mail_high',
+    'mail.high',
+    'mail,high',
+    'mail high',
+    '邮件',
+    '日志',
+    'почта',
+    '_',
+    'mail/out',
+    'mail-out',
+  ];
   for (const label of ['stack', 'queue', 'schedule', 'workflow']) {
     const fill = (to: StatsdLines): void =>
       to.gauge(
@@ -119,8 +131,10 @@ t.test('names that users choose stay distinct, and tags keep them where they can
     t.strictSame(plain.slice(0, 2), ['cordwood.x.mail:1|g', 'cordwood.x.mail_high:1|g']);
     t.strictSame(
       tags.map((tag) => tag.replace(/-[0-9a-f]{12}$/, '-HASH')),
-      names.map((name) => name.replace(/[, ]high/, '_high-HASH')),
+      names.map((name) => name.replace(/[, ]/, '_') + (/[^\w.-]/.test(name) ? '-HASH' : '')),
     );
+    const inDaemon = tags.map((tag) => tag.replaceAll('/', '-').replaceAll(/[^\w.;=-]/g, ''));
+    t.equal(new Set(inDaemon).size, names.length, 'also after the original daemon has cleaned them');
   }
 });
 
