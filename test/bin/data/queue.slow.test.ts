@@ -80,7 +80,7 @@ t.test('work runs a program for each job', async (t) => {
     'if (s === "bad") { console.error("first\\nit is bad"); process.exit(3); } })';
   const args = ['queue', 'work', 'run', '--until-empty', '--', process.execPath, '-e', script, '--', ''];
   const worked = await run(args, { env });
-  t.equal(worked.code, 0, worked.stderr);
+  t.match(worked, { code: 1, stderr: /1 job failed permanently/ });
   t.strictSame(worked.stdout.split('\n').sort(), ['', 'bad 1 ', 'bad 2 ', 'good 1 ']);
   await check(t, 'failed run', 0, /^\d+\t2\tit is bad\tbad\n$/);
   await check(t, 'retry run --all', 0, /^1\n$/);
@@ -89,6 +89,26 @@ t.test('work runs a program for each job', async (t) => {
   t.match(missing.stderr, /^cordwood: .\/no-such-program: there is no such program\n$/);
   await check(t, 'take run', 0, /\t1\tbad\n$/);
 });
+
+t.test(
+  'work --until-empty says that a queue is paused, and a failed attempt alone is no failure',
+  async (t) => {
+    await check(t, 'push held 1 --backoff 0', 0, /\d/);
+    await check(t, 'pause held', 0, /paused/);
+    const program = [process.execPath, '-e', 'process.exit(2 - process.env.CORDWOOD_JOB_TRIES)'];
+    const worker = start(
+      process.execPath,
+      [PROGRAM, 'queue', 'work', 'held', '--until-empty', '--', ...program],
+      {
+        env: { ...process.env, ...env },
+      },
+    );
+    t.teardown(() => void worker.child.kill());
+    await until('the reason', () => worker.stderr().includes('waiting, because the queue is paused'));
+    await check(t, 'resume held', 0, /resumed/);
+    t.match(await worker.finished, { code: 0, stderr: /job \d+: exit status 1/ });
+  },
+);
 
 t.test('a signal that arrives twice, as under npx, lets the programs finish', async (t) => {
   await check(t, 'push twice 1', 0, /\d/);

@@ -3,6 +3,8 @@ export interface ShellCommand {
   readonly text: string;
   /** Of the HTTP answer to a `curl` command. */
   readonly status?: number;
+  /** Default: 0. */
+  readonly exitCode?: number;
   /** What it prints: this, or `number` for "the new size" and the like. */
   readonly prints?: string | typeof ANY_NUMBER;
 }
@@ -19,6 +21,7 @@ const NUMBER_WORDS = new Set(['the new size', 'the size', 'the number']);
  * ```
  * curl …         # 200, 10: any node takes any request
  * cordwood size  # 2
+ * cordwood top   # exit status 1: it is empty
  * cordwood pop   # "stack them"
  * ```
  *
@@ -51,6 +54,8 @@ function splitComment(line: string): [text: string, comment: string] {
 }
 
 function documentedAnswer(text: string, comment: string): Partial<ShellCommand> {
+  const exitCode = /^exit status (\d)\b/.exec(comment)?.[1];
+  if (exitCode !== undefined) return { exitCode: Number(exitCode) };
   if (/^curl\s/.test(text)) {
     const answer = /^(\d{3})(?:, ([^:(]+?))?\s*(?:[:(].*)?$/.exec(comment);
     if (answer === null) {
