@@ -82,6 +82,6 @@ t.test('the table has all settings, with their values', async (t) => {
   const text = readDocument(FILE);
   for (const [name, value] of Object.entries(deliverySettings({}))) {
     const [, shown] = new RegExp(`^\\| \`${name}\` \\| \`?([^|\`]+)\`? \\|`, 'm').exec(text) ?? [];
-    t.equal(shown?.trim(), name === 'subscriptionTtlMs' ? 'a week' : String(value), name);
+    t.equal(shown?.trim(), value === Infinity ? 'never' : String(value), name);
   }
 });

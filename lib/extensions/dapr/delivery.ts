@@ -169,7 +169,7 @@ export interface DeliverySettings {
   readonly maxMessages: number;
   /** If an instance dies, another one gets its message after this time. */
   readonly leaseMs: number;
-  /** How long a subscription exists that no app serves. */
+  /** How long a subscription exists that no app serves. Infinity: until an operator ends it. */
   readonly subscriptionTtlMs: number;
 }
 
@@ -178,7 +178,7 @@ const NUMBERS = {
   backoffMs: [0, MAX_LEASE_MS, 1000],
   maxMessages: [1, 0xffffffff, 100_000],
   leaseMs: [100, MAX_LEASE_MS, 15_000],
-  subscriptionTtlMs: [1000, 2 ** 40, 7 * 24 * 3_600_000],
+  subscriptionTtlMs: [1000, 2 ** 40, Infinity],
 } as const satisfies Partial<
   Record<keyof DeliverySettings, readonly [least: number, most: number, normal: number]>
 >;
@@ -190,7 +190,8 @@ export function deliverySettings(metadata: Metadata): DeliverySettings {
     throw refusal(`ordered must be "true" or "false", not ${JSON.stringify(ordered)}`);
   const numbers = Object.entries(NUMBERS).map(([name, [least, most, normal]]) => {
     const text = metadata[name];
-    const value = text === undefined ? normal : /^\d+$/.test(text) ? Number(text) : NaN;
+    if (text === undefined) return [name, normal];
+    const value = /^\d+$/.test(text) ? Number(text) : NaN;
     if (value >= least && value <= most) return [name, value];
     throw refusal(`${name} must be a whole number from ${least} to ${most}, not ${JSON.stringify(text)}`);
   });

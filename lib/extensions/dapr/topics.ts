@@ -22,8 +22,8 @@ const SWEEP_MS = 3_600_000;
 
 /**
  * The subscriptions of a pub/sub component. Each has a queue, into which publishers put a copy of every message, and an
- * entry in a map, through which they find the queue. The entry ends if nobody renews it for long, and the queue is
- * dropped after it. A subscription that comes back then gets a queue with another name, so that no queue is dropped
+ * entry in a map, through which they find the queue. The entry ends when an operator deletes it, or after a time to live
+ * that the app has set, and the queue is dropped after it. A subscription that comes back then gets a queue with another name, so that no queue is dropped
  * while it is in use.
  */
 export class Subscriptions {
@@ -38,6 +38,10 @@ export class Subscriptions {
     this.#prefix = `dapr:${name}:`;
   }
 
+  get mapName(): string {
+    return this.#map.name;
+  }
+
   /** Resolves to the queues of all subscriptions that were created before this call. */
   async queuesOf(topic: string): Promise<string[]> {
     const queues: string[] = [];
@@ -47,7 +51,7 @@ export class Subscriptions {
     return queues;
   }
 
-  /** Creates a subscription, or keeps it for `ttlMs` from now on. Resolves to its queue. */
+  /** Creates a subscription, or keeps it for `ttlMs` from now on, which may be infinite. Resolves to its queue. */
   async renew(topic: string, consumer: string, ttlMs: number, signal: AbortSignal): Promise<string> {
     const key = `${topic}||${consumer}`;
     for (;;) {
@@ -59,7 +63,8 @@ export class Subscriptions {
       );
       const value = found?.value ?? { topic, consumer, queue: this.#newQueue(topic, consumer) };
       try {
-        await this.#map.put(key, value, { ifRevision: found?.revision ?? 0, ttlMs, isKept: true, signal });
+        const expiry = ttlMs === Infinity ? {} : { ttlMs, isKept: true };
+        await this.#map.put(key, value, { ifRevision: found?.revision ?? 0, ...expiry, signal });
         return value.queue;
       } catch (error) {
         // Another instance of the app was faster.
@@ -190,7 +195,7 @@ export class Publisher {
       this.#full.add(queue);
       throw new CallError(
         'RESOURCE_EXHAUSTED',
-        `a subscription's queue is full, so publishing to the topic is rejected until the subscriber catches up: ${error.message} (${queue})`,
+        `a subscription's queue is full, so publishing to the topic is rejected until the subscriber catches up, or its entry in the map ${this.#subscriptions.mapName} is deleted: ${error.message} (${queue})`,
       );
     }
   }

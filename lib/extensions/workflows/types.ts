@@ -14,7 +14,7 @@ export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEve
   readonly schema?: StandardSchema<Input, Value> | undefined;
   /** A schema for the value of each event. This handle then sends no other events, and its workers check those that others send. */
   readonly events?: { readonly [Name in keyof Events]: StandardSchema<unknown, Events[Name]> } | undefined;
-  /** How long a run is kept after its end. Default: a week. */
+  /** How long a run is kept after its end. Default: a week, but a failed run stays until it is retried or deleted. */
   readonly keepMs?: number | undefined;
   /**
    * The version of the code. Raise it if older code must not continue runs that this code has worked on. Workers

@@ -281,6 +281,21 @@ t.test('a subscription that no app serves ends, and its messages are removed', a
   await until('its queue is dropped', async () => (await queues('gone')).length === 0);
 });
 
+t.test('a subscription has no time to live unless its app sets one', async (t) => {
+  const map = component.client.map('dapr:pubsub:subscriptions');
+  const before = await App.start('lasting', { ...QUICK, subscriptionTtlMs: '604800000' });
+  await (
+    await before.subscribe('lasting')
+  )();
+  const { endMs, revision, value } = (await map.entry('lasting||lasting'))!;
+  t.type(endMs, 'number');
+  const close = await (await App.start('lasting')).subscribe('lasting');
+  await until('it was renewed', async () => (await map.entry('lasting||lasting'))!.revision > revision);
+  const entry = (await map.entry('lasting||lasting'))!;
+  t.strictSame([entry.endMs, entry.value], [undefined, value]);
+  await close();
+});
+
 t.test('a subscription stays as long as its app is connected', async (t) => {
   const app = await App.start('long', { ...QUICK, subscriptionTtlMs: '1000' });
   const close = await app.subscribe('long');

@@ -1,7 +1,7 @@
 // @shares-process
 // What can be done with runs from outside.
 import t from '../../support/tap.ts';
-import { Client, UnrecoverableError } from '../../../lib/client/index.ts';
+import { Client, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { Definition } from '../../../lib/extensions/workflows/client/definition.ts';
 import { RunStore } from '../../../lib/extensions/workflows/client/run-store.ts';
 import { RollCall } from '../../../lib/extensions/workflows/worker/deployment/deployments.ts';
@@ -497,4 +497,27 @@ t.test('schemas check inputs and events, and wrong arguments are refused', async
   await t.rejects(flow.result(id, { timeoutMs: 5 }), { code: 'TIMEOUT' });
   await flow.send(id, 'add', 2);
   t.equal(await flow.result(id), 3);
+});
+
+t.test('only a keepMs of the program removes a failed run', async (t) => {
+  let isBroken = true;
+  const code = (run: WorkflowRun, fails: boolean): Promise<string> =>
+    run.step('pay', () => (fails && isBroken ? Promise.reject(new UnrecoverableError('no')) : 'paid'));
+  const [plain, limited] = [
+    client.workflow('lasting', code),
+    client.workflow('limited', { keepMs: 7 * DAY_MS }, code),
+  ];
+  for (const flow of [plain, limited]) {
+    working(t, flow);
+    await t.rejects(flow.result(await flow.start(true, { id: 'failed' })), { code: 'RUN_FAILED' });
+  }
+  await plain.result(await plain.start(false, { id: 'done' }));
+  for (let weeks = 0; weeks < 3; weeks++) await clock.advance(8 * DAY_MS);
+  await until(
+    'two are removed',
+    async () => ((await plain.get('done')) ?? (await limited.get('failed'))) === undefined,
+  );
+  isBroken = false;
+  await plain.retry('failed');
+  t.equal(await plain.result('failed'), 'paid');
 });

@@ -51,6 +51,8 @@ export class Definition {
   readonly code: ((run: object, input: unknown) => unknown) | undefined;
   readonly schema: StandardSchema | undefined;
   readonly keepMs: number;
+  /** A failed run is unfinished work that a retry can continue, so only a `keepMs` of the program removes it. */
+  readonly keepsFailed: boolean;
   readonly version: number;
   readonly undoesOnCancel: boolean;
   /** Names the workflow in the errors of its schemas. */
@@ -71,17 +73,12 @@ export class Definition {
       throw badArgument(new TypeError('workflow takes a name, an optional options object, and a function'));
     refuseGeneratorFunction('the workflow function', code);
     checkOptions(options as WorkflowOptions, RULES);
-    const {
-      schema,
-      events,
-      keepMs = DEFAULT_KEEP_MS,
-      version = 0,
-      undoOnCancel = false,
-    } = options as WorkflowOptions;
+    const { schema, events, keepMs, version = 0, undoOnCancel = false } = options as WorkflowOptions;
     this.name = name;
     this.code = code as Definition['code'];
     this.schema = schema === undefined ? undefined : asSchema(schema, 'schema');
-    this.keepMs = keepMs;
+    this.keepMs = keepMs ?? DEFAULT_KEEP_MS;
+    this.keepsFailed = keepMs === undefined;
     this.version = version;
     this.undoesOnCancel = undoOnCancel;
     this.label = `the workflow ${JSON.stringify(name)}`;

@@ -10,6 +10,7 @@ import {
   type WorkOptions,
 } from '../../../../lib/client/index.ts';
 import { SharedAcks } from '../../../../lib/data/queues/client/shared-acks.ts';
+import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { collection, defineMachine, type StateMachine } from '../../../../lib/index.ts';
 import { combine, MapPart } from '../../../../lib/primitives/index.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
@@ -238,10 +239,20 @@ t.test('a cron job says that its schedule is gone, and does not set it again', a
   t.strictSame(await job.queue.schedules(), []);
 });
 
-t.test('a cron job asks to be removed after a week without a program', async (t) => {
-  const schedule = t.capture(JobQueue.prototype, 'schedule', JobQueue.prototype.schedule);
-  await (await client.cron('@yearly', { name: 'idle' }, never)).stop();
-  t.hasStrict(schedule()[0]!.args[3], { maxIdleMs: 7 * 86_400_000 });
+t.test('a cron job without a program keeps its overdue run, unless it has maxIdleMs', async (t) => {
+  const { client: own, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+  const leave = async (name: string, maxIdleMs?: number): Promise<JobQueue<null>> => {
+    const job = await own.cron('@monthly', { name, maxIdleMs }, never);
+    await job.stop();
+    return job.queue;
+  };
+  // As the previous release has stored it.
+  await leave('kept', 7 * 86_400_000);
+  const [kept, idle] = [await leave('kept'), await leave('idle', 7 * 86_400_000)];
+  for (let months = 0; months < 3; months++) await clock.advance(31 * 86_400_000);
+  t.equal(await idle.status(), undefined);
+  t.equal((await kept.status())?.waiting, 1);
+  t.equal((await kept.schedules()).length, 1);
 });
 
 t.test('a cron job needs a name, and the error has the one that continues a stored schedule', async (t) => {

@@ -37,8 +37,8 @@ import { wakeRuns } from '../deployment/wake-runs.ts';
 
 const NEWER_FORMAT_MS = 5000;
 const REPORT_AGAIN_MS = 30_000;
-/** How often a child that is kept for its parent checks whether the parent has ended. */
-const KEPT_CHILD_MS = 86_400_000;
+/** How often a run that is kept, as a child is for its parent, checks whether it is still needed. */
+const KEPT_RUN_MS = 86_400_000;
 
 /** Handles an upkeep job. No task ever fails permanently, because a parent could then wait forever. */
 export async function handleUpkeep(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
@@ -144,10 +144,15 @@ async function isNeededForRetry({ calls }: RunStore, id: string, head: Head): Pr
   return above?.nonce === parent.nonce && (above.state === 'running' || above.state === 'failed');
 }
 
-async function expire({ store }: WorkerContext, job: Job, { id, head, revision }: Found): Promise<void> {
-  // Whether a run that has lost data is given up or restored is for an operator to decide.
-  const isUndecided = head.isLost === true && head.state === 'failed' && head.isRemoved !== true;
-  if (isUndecided || (await isNeededForRetry(store, id, head))) return job.giveBack(KEPT_CHILD_MS);
+async function expire(
+  { store, definition }: WorkerContext,
+  job: Job,
+  { id, head, revision }: Found,
+): Promise<void> {
+  // Whether a run that has lost data is given up or restored is for an operator to decide, whatever `keepMs` is.
+  const isUndecided =
+    (head.isLost === true || definition.keepsFailed) && head.state === 'failed' && head.isRemoved !== true;
+  if (isUndecided || (await isNeededForRetry(store, id, head))) return job.giveBack(KEPT_RUN_MS);
   // Try one transaction first. `removeRun` handles a failed run, which may have children, and a run with more
   // keys than a transaction can clear.
   const isRemoved =
