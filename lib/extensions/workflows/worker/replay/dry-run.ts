@@ -1,3 +1,4 @@
+import { inEmptyContext } from '../../../../util/empty-context.ts';
 import { MovableTimer } from '../../../../util/movable-timer.ts';
 import type { Definition } from '../../client/definition.ts';
 import type { StepRecord } from '../../layout.ts';
@@ -77,9 +78,11 @@ export class DryRun extends Replay {
 
   protected whenBlocked(): void {
     const deferred = (this.deferred = this.deferred.filter(({ step }) => !hasLost(step)));
+    // The timer reads a clock, which `replayWorkflows` must not take for a call of the code.
     if (deferred.length === 0)
-      this.#stall ??= new MovableTimer(this.journal.store.calls.clusterId?.(), MAX_STALL_MS, () =>
-        this.fail(stalled()),
+      this.#stall ??= inEmptyContext(
+        () =>
+          new MovableTimer(this.journal.store.calls.clusterId?.(), MAX_STALL_MS, () => this.fail(stalled())),
       );
     else if (this.course.isComplete) this.end(BLOCKED);
     else {
