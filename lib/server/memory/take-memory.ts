@@ -13,14 +13,14 @@ import { KeptMemory, MemoryPool, type Reservation } from './memory-pool.ts';
 
 /** The number of writes that are examined at the start of a connection, and after each large take. */
 const EXAMINED_WRITES = 256;
-/** No pop or move is longer: it has at most two names of 1 KiB. */
+/** No pop, move or take is longer: it has at most two names of 1 KiB. */
 const MAX_TAKE_BYTES = 2200;
 /** A refused client retries within this time, unless it has given up. */
 const RETRY_MS = 3000;
 const MAX_REFUSED_CLIENTS = 1024;
 
 /**
- * Limits the large values that the clients of the binary protocol pop or move from stacks, from the arrival of a command until its
+ * Limits the large values that the clients of the binary protocol pop or move from stacks, or take from queues, from the arrival of a command until its
  * answer has been sent. That also limits what a follower applies at once.
  *
  * A command that does not fit is refused before it is logged, so its value stays in the cluster. It cannot wait like a pop over HTTP,
@@ -79,7 +79,7 @@ export interface RefusedTake {
   readonly at: number;
   /**
    * A client repeats a command that got `busy`, ahead of its later writes. `refused` ends the call at once,
-   * so a worker's deletions continue, and the worker takes again after a pause.
+   * so a worker's deletions and acknowledgements continue, and the worker takes again after a pause.
    */
   readonly status: typeof Status.busy | typeof Status.refused;
 }

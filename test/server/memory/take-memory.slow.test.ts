@@ -1,6 +1,6 @@
 // What the library's consumers of large values see when the memory for those values is short.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client, type Job } from '../../../lib/client/index.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import type { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { TakeMemory } from '../../../lib/server/memory/take-memory.ts';
@@ -66,6 +66,74 @@ t.test("a worker's takes are refused, while its deletions, moves and other calls
   await working;
   t.strictSame(handled.toSorted(), [0, 1, 2, 3, 4, 5]);
   await until('the memory to be free', () => isFree(memory));
+});
+
+for (const [kind, options] of Object.entries({ plain: {}, grouped: { group: 'g' }, urgent: { priority: 1 } }))
+  t.test(
+    `a worker's takes of ${kind} jobs are refused, while its reports and renewals continue`,
+    async (t) => {
+      const { client, memory } = await serveSmallNode(t);
+      const queue = client.queue('q');
+      // The small job is the next one when the memory runs out.
+      for (let n = 0; n < 8; n++) await queue.push(n === 3 ? '3' : large(n), { ...options, maxTries: 1 });
+      const jobs: Job[] = [];
+      const failed: number[] = [];
+      const ends: ((error?: Error) => void)[] = [];
+      const working = queue.work(
+        (job) => {
+          if (jobs.push(job) > 3) return undefined;
+          return new Promise<void>((resolve, reject) =>
+            ends.push((error) => (error ? reject(error) : resolve())),
+          );
+        },
+        {
+          concurrency: 3,
+          untilEmpty: true,
+          onError() {},
+          onFailed: ({ value }) => failed.push(numberOf(value)),
+        },
+      );
+      await until('three handlers', () => ends.length === 3);
+      const release = holdTaken(memory);
+      t.teardown(release);
+      ends[0]!();
+      await until('the refusal', () => isRefusing(memory));
+      ends[1]!(new Error('failed'));
+      await jobs[2]!.extend();
+      ends[2]!();
+      await until('the reports', async () => (await queue.status())!.taken === 0 && failed.length > 0);
+      t.hasStrict(await queue.status(), { waiting: 5, failed: 1 });
+
+      const small = client.queue('small');
+      await small.pushMany(Array.from({ length: 300 }, () => 'x'.repeat(1000)));
+      await small.workInBatches(() => undefined, { untilEmpty: true });
+      t.equal(jobs.length, 3, 'only small jobs were taken meanwhile');
+
+      release();
+      await working;
+      t.strictSame(
+        jobs.map(({ value, tries }) => [numberOf(value), tries]).toSorted(),
+        Array.from({ length: 8 }, (_, n) => [n, 1]),
+      );
+      await until('the memory to be free', () => isFree(memory));
+    },
+  );
+
+t.test('a refused take with a wait holds up no acknowledgement, and one without is repeated', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  const queue = client.queue('q');
+  for (let n = 0; n < 3; n++) await queue.push(large(n));
+  const first = (await queue.take())!;
+  const release = holdTaken(memory);
+  t.teardown(release);
+  const waiting = queue.take({ waitMs: 3_600_000 });
+  await until('the refusal', () => isRefusing(memory));
+  await first.ack();
+  await t.rejects(queue.take({ timeoutMs: 1000 }), { code: 'BUSY', outcome: 'not_applied' });
+  const plain = queue.take();
+  release();
+  const jobs = await Promise.all([waiting, plain]);
+  t.strictSame(jobs.map((job) => numberOf(job!.value)).toSorted(), [1, 2]);
 });
 
 t.test('pops and moves are repeated by the client, and keep their values until then', async (t) => {

@@ -30,6 +30,9 @@ import { Head, HEAD_SETTINGS, RULE_SETTINGS, Stat, State, STATES } from '../queu
 import type { Schedules } from '../schedules/schedules.ts';
 import { Policy, POLICY_SETTINGS } from '../queue-policies.ts';
 
+/** How many waiting jobs an estimate of their size looks at. */
+const SAMPLED_JOBS = 8;
+
 const DEFAULT_PAGE_LENGTH = 100;
 const MAX_CANCELLED = 10_000;
 const TOTALS = [Stat.pushed, Stat.done, Stat.failedTries, Stat.failed, Stat.cancelled];
@@ -146,15 +149,23 @@ export class QueueQueries {
     return inAdvance.number === 1 ? { ...stock, mayWaitLong: true } : stock;
   }
 
-  /** Returns the size of the oldest waiting job, without reading its value; 0 if workers can take none now. */
-  oldestWaitingBytes(name: Text): number {
+  /** Estimates the size of the next job, without reading a value; 0 if workers can take none now. */
+  nextJobBytes(name: Text): number {
     const [jobs, job] = [this.#jobs, this.#cursor];
     if (!jobs.findQueue(job, name) || jobs.available(job) === 0) return 0;
-    job.key.id = job.queue.get(Head.first);
-    const plain = jobs.mapOf(State.waiting);
-    if (job.key.seekIn(plain)) return plain.entry.valueBytes;
-    job.key.id = 0;
-    return job.key.seekIn(jobs.ranked) ? jobs.ranked.entry.valueBytes : 0;
+    const plainBytes = this.#bytesOfOldest(jobs.mapOf(State.waiting), job.queue.get(Head.first));
+    return job.queue.hasRules ? Math.max(plainBytes, this.#bytesOfOldest(jobs.ranked, 0)) : plainBytes;
+  }
+
+  /** All takes that arrive before the next commit see the same jobs, so one small job must not hide the large ones behind it. */
+  #bytesOfOldest(map: KeyedMap, firstId: number): number {
+    const { key } = this.#cursor;
+    let [count, bytes, firstBytes] = [0, 0, 0];
+    for (key.id = firstId; count < SAMPLED_JOBS && key.seekIn(map); key.id++) {
+      if (count++ === 0) firstBytes = map.entry.valueBytes;
+      bytes += map.entry.valueBytes;
+    }
+    return count === 0 ? 0 : Math.max(firstBytes, Math.ceil(bytes / count));
   }
 
   /** Returns how many jobs of a push workers could probably take at once. */
