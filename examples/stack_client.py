@@ -37,7 +37,7 @@ class Cordwood:
     def __init__(self, addresses, ca=None, token_file=None, timeout=10.0):
         self.addresses, self.token_file, self.timeout = itertools.cycle(addresses), token_file, timeout
         self.tls = ssl.create_default_context(cafile=ca) if ca else None
-        self.sock, self.cluster, self.session, self.seq = None, None, 0, 0
+        self.sock, self.cluster, self.identity, self.session, self.seq = None, None, None, 0, 0
 
     # Step 1: connect.
 
@@ -50,11 +50,13 @@ class Cordwood:
             self.sock = self.tls.wrap_socket(self.sock, server_hostname=host)
         self.sock.sendall(PREAMBLE)
         _, welcome = self.receive(WELCOME)
-        if self.cluster not in (None, welcome["clusterId"]):
-            raise ConnectionError("a different cluster is running at this address")
+        # Clusters with equal settings have the same ID, so only the identity tells them apart.
+        if self.cluster not in (None, welcome["clusterId"]) or self.identity not in (None, welcome.get("clusterIdentity")):
+            raise ConnectionError("the node at this address is not known to belong to this client's cluster")
         if self.token_file:
             self.login()
-        self.cluster, self.max_bytes = welcome["clusterId"], welcome["maxFrameBytes"]
+        self.cluster, self.identity = welcome["clusterId"], welcome.get("clusterIdentity")
+        self.max_bytes = welcome["maxFrameBytes"]
 
     def login(self):
         if not self.tls and self.sock.getpeername()[0] not in ("127.0.0.1", "::1"):

@@ -76,7 +76,7 @@ export class HttpAsker {
   /** Resolves when the socket can be written to: nothing may be sent to a node whose certificate is refused. */
   async #untilWritable(socket: Socket, address: Address, timeoutMs: number): Promise<void> {
     const { tls } = this.#settings;
-    const timer = setTimeout(() => socket.destroy(new Error('does not answer')), timeoutMs);
+    const timer = setTimeout(() => socket.destroy(new Error(SILENCE)), timeoutMs);
     try {
       await new Promise<void>((resolve, reject) => {
         socket.on('error', (error: Error) => {
@@ -94,6 +94,7 @@ export class HttpAsker {
 
 /** Larger than any answer to a query about a node. */
 const MAX_ANSWER_BYTES = 1 << 20;
+export const SILENCE = 'does not answer';
 export const NO_NODE = 'is not a Cordwood node: use the client port of a node';
 
 /** A node's answer; null if there was no usable answer, and `problem` contains the reason. */
@@ -106,6 +107,8 @@ export interface NodeAnswer<T> {
   readonly httpStatus?: number | undefined;
   /** Set if the node accepted the connection but did not respond in time. */
   readonly isTimeout?: boolean;
+  /** Set if only other nodes have answered than the one that was meant. */
+  readonly isMisled?: true;
 }
 
 /**
@@ -142,7 +145,7 @@ export async function askNode<T>(
     }
     return { answer: JSON.parse(text) as T, problem: '' };
   } catch (error) {
-    if (late.signal.aborted) return { ...fail('does not answer'), isTimeout: true };
+    if (late.signal.aborted) return { ...fail(SILENCE), isTimeout: true };
     if (error instanceof SyntaxError) return fail(NO_NODE);
     // Problems that the user can solve are shown in full.
     if (CordwoodError.is(error)) return fail(withOwnOptions(error.message), error.code);

@@ -1,12 +1,16 @@
 import type { NodeStatus } from '../../lib/node/status/status.ts';
+import type { ClusterLabel } from '../../protocol/cluster-label.ts';
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
 import type { ConnectionOptions } from '../../lib/command-line/cluster-options.ts';
 import { isNamed } from '../../lib/command-line/addresses.ts';
-import { askNode, HttpAsker, NO_NODE } from './ask-node.ts';
+import { askNode, HttpAsker, NO_NODE, type NodeAnswer } from './ask-node.ts';
+import { meantCluster, objectionTo } from './meant-cluster.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
 
 /** The given nodes are asked, then those that they name, and then those that these name. */
 const MAX_ROUNDS = 3;
+/** How often `askAgain` tries an address. A load balancer may lead to another node each time. */
+const MAX_TRIES = 8;
 
 export interface FoundNode {
   /** Empty for a member whose client address is not known to any node that answers. */
@@ -16,6 +20,10 @@ export interface FoundNode {
   readonly status: NodeStatus | null;
   readonly problem: string;
   readonly refusal?: ErrorCode | undefined;
+  /** Set if a node answers at the address, and its answer does not count. */
+  readonly isForeign?: true;
+  /** Set if this command cannot reach the node, although other nodes are connected to it. */
+  readonly isSeenByPeers?: true;
 }
 
 /** A longer problem does not fit in a table. It contains advice for the user. */
@@ -64,17 +72,35 @@ async function findNodes(
   addresses: readonly string[],
   timeoutMs: number,
 ): Promise<FoundNode[]> {
-  const found: FoundNode[] = [];
-  const asked = new Set<string>();
+  const askAll = (some: readonly string[]): Promise<AskedNode[]> =>
+    Promise.all(some.map((address) => askStatus(asker, address, timeoutMs)));
+  const given = await askAll(addresses);
+  const cluster = meantCluster(given.flatMap(({ status }) => status ?? []));
+  const found: AskedNode[] = [];
+  const add = (node: AskedNode): void => {
+    const { address, status } = node;
+    const problem = status && objectionTo(status, cluster!, addresses.includes(address));
+    if (problem !== null)
+      found.push({ address, id: null, status: null, problem: `at ${address}, ${problem}`, isForeign: true });
+    else if (status === null || !found.some((other) => isSameNode(other.status, status))) found.push(node);
+  };
+  given.forEach(add);
+  const asked = new Set(addresses);
   // A node that has just started, or takes no part, may know only some of the others. These know the rest.
-  for (let round = 0; round < MAX_ROUNDS; round++) {
-    const next = round === 0 ? addresses : unaskedAddresses(found, asked);
+  for (let round = 1; round < MAX_ROUNDS; round++) {
+    const next = unaskedAddresses(found, asked);
     for (const address of next) asked.add(address);
-    found.push(...(await Promise.all(next.map((address) => askStatus(asker, address, timeoutMs)))));
+    (await askAll(next)).forEach(add);
   }
   const peers = peersIn(found);
   const named = new Map(peers.map(({ id, clientAddress }) => [clientAddress, id]));
-  const nodes = found.map((one) => ({ ...one, id: one.status?.id ?? named.get(one.address) ?? null }));
+  const nodes = found.map(({ isTimeout, ...one }): FoundNode => {
+    const id = one.status?.id ?? named.get(one.address) ?? null;
+    // A frozen node keeps its connections for a while. It accepts the request, and does not answer.
+    const isUnreached = one.status === null && one.refusal === undefined && isTimeout !== true;
+    const isSeenByPeers = isUnreached && peers.some((peer) => peer.id === id && peer.connected);
+    return { ...one, id, ...(isSeenByPeers && { isSeenByPeers }) };
+  });
   for (const id of new Set(peers.map((peer) => peer.id))) {
     if (nodes.some((node) => node.id === id)) continue;
     // A node announces its client address in its handshake, so that of a node that was never met is not known. If it
@@ -84,6 +110,39 @@ async function findNodes(
     nodes.push({ address: '', id, status: null, problem });
   }
   return nodes.sort((a, b) => (a.id ?? Infinity) - (b.id ?? Infinity) || 0);
+}
+
+function isSameNode(a: NodeStatus | null, b: NodeStatus): boolean {
+  return a?.id === b.id && a.clientAddress === b.clientAddress;
+}
+
+/**
+ * Sends a further request to a node that has answered. Only an answer of that node counts: its address may be that of a load
+ * balancer, so the address that it announces is tried as well.
+ */
+export async function askAgain<T extends Partial<ClusterLabel> & { readonly id?: number }>(
+  asker: HttpAsker,
+  { address, status }: { readonly address: string; readonly status: NodeStatus },
+  path: string,
+  timeoutMs: number,
+): Promise<NodeAnswer<T>> {
+  // A node of 0.14.0 leaves some of these fields out.
+  const isMeant = (
+    { id = status.id, clusterId = status.clusterId, clusterIdentity }: T,
+    isGiven: boolean,
+  ): boolean => id === status.id && objectionTo({ clusterId, clusterIdentity }, status, isGiven) === null;
+  for (let tries = 0; tries < MAX_TRIES; tries++) {
+    const asked = await askNode<T>(asker, address, path, timeoutMs);
+    if (asked.answer === null || isMeant(asked.answer, true)) return asked;
+    if (tries > 0 || status.clientAddress === '' || status.clientAddress === address) continue;
+    const direct = await askNode<T>(asker, status.clientAddress, path, timeoutMs);
+    if (direct.answer !== null && isMeant(direct.answer, false)) return direct;
+  }
+  return {
+    answer: null,
+    isMisled: true,
+    problem: `leads to other nodes than node ${status.id}: add each node's own address to --addr`,
+  };
 }
 
 /** Returns what the nodes that have answered say about the others. */
@@ -102,13 +161,21 @@ function unaskedAddresses(found: readonly FoundNode[], asked: ReadonlySet<string
   return [...new Set(others.values())];
 }
 
-async function askStatus(asker: HttpAsker, address: string, timeoutMs: number): Promise<FoundNode> {
-  const { answer, problem, refusal } = await askNode<NodeStatus>(asker, address, '/v1/status', timeoutMs);
+type AskedNode = FoundNode & Pick<NodeAnswer<unknown>, 'isTimeout'>;
+
+async function askStatus(asker: HttpAsker, address: string, timeoutMs: number): Promise<AskedNode> {
+  const {
+    answer,
+    problem,
+    refusal,
+    isTimeout = false,
+  } = await askNode<NodeStatus>(asker, address, '/v1/status', timeoutMs);
   // Some other servers answer every path with JSON.
-  const isForeign = problem === '' && typeof answer?.id !== 'number';
+  const isNoNode = problem === '' && typeof answer?.id !== 'number';
   return {
     address,
     id: null,
-    ...(isForeign ? { status: null, problem: NO_NODE } : { status: answer, problem, refusal }),
+    isTimeout,
+    ...(isNoNode ? { status: null, problem: NO_NODE } : { status: answer, problem, refusal }),
   };
 }

@@ -5,7 +5,16 @@ import type { NodeStatus } from '../../lib/node/status/status.ts';
 export interface NodeReport {
   /** 0 if it is not known. */
   readonly id: number;
-  readonly state: 'starting' | 'up' | 'paused' | 'silent' | 'stopping' | 'down' | 'closed' | 'unasked';
+  readonly state:
+    | 'starting'
+    | 'up'
+    | 'paused'
+    | 'silent'
+    | 'stopping'
+    | 'down'
+    | 'closed'
+    | 'unasked'
+    | 'unreached';
   readonly pid: number | null;
   readonly clientAddress: string;
   readonly peerAddress: string;
@@ -26,7 +35,7 @@ export function nodeTable(reports: readonly NodeReport[]): string {
     const role = status === null ? STATES[state] : roleOf(status);
     table.push([
       id === 0 ? '-' : id,
-      (state === 'down' || state === 'closed') && note !== '' && note !== 'stopped'
+      ['down', 'closed', 'unreached'].includes(state) && note !== '' && note !== 'stopped'
         ? `${role}: ${note}`
         : role,
       status?.term ?? '-',
@@ -52,6 +61,7 @@ const STATES: Readonly<Record<NodeReport['state'], string>> = {
   stopping: 'stopping',
   down: 'down',
   closed: 'no access',
+  unreached: 'not reachable from here',
   unasked: 'up: add it to --addr',
 };
 

@@ -104,7 +104,15 @@ function registerResume(program: Command): void {
 
 const FOR_CHOICE = ['--to', '--history', '--accept-gaps', '--backup-key-file'];
 const FOR_ANY_TASK = '  For any task:';
-const FOR_NEW_CLUSTER = ['--cluster', '--voters', '--data', '--id', '--new-id', '--reuse-ids'];
+const FOR_NEW_CLUSTER = [
+  '--cluster',
+  '--cluster-name',
+  '--voters',
+  '--data',
+  '--id',
+  '--new-id',
+  '--reuse-ids',
+];
 
 function registerRestore(program: Command): void {
   const command = program
@@ -296,6 +304,11 @@ export function sourceOptions(command: Command): Command {
 function newClusterOptions(command: Command, source: string): Command {
   return command
     .option('--cluster <list>', 'peer addresses host:port,… of the new nodes 1, 2, …')
+    .addOption(
+      new Option('--cluster-name <name>', 'name of the new cluster (default: the name of the source)').env(
+        'CORDWOOD_CLUSTER_NAME',
+      ),
+    )
     .option(
       '--voters <n>',
       "number of voters, for an app that uses autopilot; replaces --cluster, and --data is the app's dataDir",

@@ -7,9 +7,11 @@ import {
   missingLog,
   type NodeLog,
 } from '../../protocol/client/log-report.ts';
+import type { ClusterLabel } from '../../protocol/cluster-label.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';
 import { askNode, HttpAsker, NO_NODE, type NodeAnswer } from '../cluster/ask-node.ts';
 import { noAnswer } from '../cluster/find-nodes.ts';
+import { meantCluster, objectionTo } from '../cluster/meant-cluster.ts';
 
 /** The default time after which a node is shown as not responding. */
 export const VIEW_TIMEOUT_MS = 2_000;
@@ -34,6 +36,8 @@ export class ClusterLogs {
   readonly #pending = new Set<string | number>();
   /** The client address of each member, if known. The last members remain listed while no node responds. */
   #members = new Map<number, string | null>();
+  /** The cluster at the given addresses. It stays while none of them responds. */
+  #cluster: ClusterLabel | undefined;
 
   constructor(options: ClusterOptions, query: LogQuery) {
     const connect = connectOptions(options);
@@ -86,9 +90,9 @@ export class ClusterLogs {
     const via = this.#responding().find(([, { log }]) =>
       log?.peers.some((peer) => peer.id === id && peer.connected),
     );
-    return via === undefined
-      ? null
-      : (await this.#ask<LogReport>(via[0], logPath({ ...this.#query, node: id }))).answer;
+    if (via === undefined) return null;
+    const { answer } = await this.#ask<LogReport>(via[0], logPath({ ...this.#query, node: id }));
+    return answer?.state === 'up' && !this.#isOfCluster(answer, true) ? null : answer;
   }
 
   #ask<T>(address: string, path: string): Promise<NodeAnswer<T>> {
@@ -97,13 +101,18 @@ export class ClusterLogs {
 
   /** Ignores nodes of other clusters, which may be listening on a default port or on a stopped member's port. */
   #responding(): [string, Probe][] {
-    const nodes = [...this.#seeds, ...this.#probes.keys()].flatMap(
-      (address) => this.#probes.get(address)?.log ?? [],
+    return [...this.#probes].filter(
+      ([address, { log }]) => log !== null && this.#isOfCluster(log, this.#seeds.includes(address)),
     );
-    return [...this.#probes].filter(([, { log }]) => log !== null && log.clusterId === nodes[0]!.clusterId);
+  }
+
+  #isOfCluster(log: NodeLog, isGiven: boolean): boolean {
+    return this.#cluster !== undefined && objectionTo(log, this.#cluster, isGiven) === null;
   }
 
   #updateMembers(): void {
+    this.#cluster =
+      meantCluster(this.#seeds.flatMap((address) => this.#probes.get(address)?.log ?? [])) ?? this.#cluster;
     const responding = this.#responding();
     if (responding.length === 0) return;
     const members = new Map<number, string | null>();

@@ -5,7 +5,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { inheritedOwnerOf } from '../../lib/log/disk/ownership.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
-import { isListRefusal } from '../../lib/node/peers/cluster-list.ts';
+import { isDirectoryRefusal } from '../../lib/node/peers/cluster-list.ts';
 import { dedicateProcess, processMemory } from '../../lib/node/shortage/process-memory.ts';
 import { throwIfAborted } from '../../lib/util/runtime.ts';
 import { shellCommand } from '../../lib/util/text.ts';
@@ -126,9 +126,11 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     process.stderr.write(`${line}\n`);
     // The node may no longer be able to close cleanly, but its open resources must not keep the process alive.
     await Promise.race([closeAfterFault(server, node), delay(2_000, null, { ref: false })]);
-    // A service manager must not restart a node whose --id or --cluster does not match its own directory.
+    // A service manager must not restart a node whose --id, --cluster or --cluster-name does not match its own directory.
     const isMisnamed =
-      node === undefined && CordwoodError.is(error) && (error.code === 'WRONG_NODE' || isListRefusal(error));
+      node === undefined &&
+      CordwoodError.is(error) &&
+      (error.code === 'WRONG_NODE' || isDirectoryRefusal(error));
     return isMisnamed || exitCode === ExitCode.usage ? ExitCode.usage : ExitCode.failed;
   } finally {
     supervisor.detach();
@@ -181,7 +183,7 @@ function advised(error: unknown, { join }: StartOptions, dataDir: string): unkno
     return new CordwoodError(error.code, `${error.message}. Free up space, and start the node again`, {
       cause: error,
     });
-  if (join === true || !CordwoodError.is(error) || error.code !== 'WRONG_CLUSTER') return error;
+  if (join === true || !CordwoodError.is(error) || !isDirectoryRefusal(error)) return error;
   const look = shellCommand('cordwood', 'inspect', dataDir);
   const message = `${error.message}. If the directory contains no data yet (${look}), remove the directory`;
   return new CordwoodError(error.code, message, { cause: error });

@@ -259,6 +259,13 @@ export interface Source {
 }
 export const Sources: ObjectKind<Source> = new ObjectKind<Source>('sources', ['incarnation', 'place'], []);
 
+/** Records the name of a history's cluster. The highest `number` counts, `tag` is a hash of the name, and the content is the name. */
+export interface NameRecord {
+  readonly number: number;
+  readonly tag: number;
+}
+export const Names: ObjectKind<NameRecord> = new ObjectKind<NameRecord>('names', ['number', 'tag'], []);
+
 /**
  * Records that the cluster was running at `timeMs`, when it had nothing to ship. `rests` is 1 if it keeps
  * running without writing further signs, and 0 if its leader has stopped or stepped down.
@@ -292,7 +299,7 @@ export const Origins: ObjectKind<Origin> = new ObjectKind<Origin>(
   [],
 );
 
-export function numberOf({ name }: History): number {
+export function numberOf({ name }: Pick<History, 'name'>): number {
   return createHash('sha256').update(name).digest().readUIntBE(0, 6);
 }
 

@@ -75,8 +75,12 @@ export function acceptQuotes(command: Command): void {
   for (const each of command.commands) acceptQuotes(each);
 }
 
-/** For these options, an empty text means the same as no option: list from the beginning; no separate cluster name. */
-export const MAY_BE_EMPTY: ReadonlySet<string> = new Set(['--after', '--cluster-name']);
+/** For these options, an empty text has a meaning: list from the beginning; a cluster without a name. */
+export const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
+  '--after',
+  '--cluster-name',
+  '--former-cluster-name',
+]);
 /**
  * The value of a stack may be an empty text, an empty prefix matches every name, and the arguments of another program
  * are not checked.

@@ -16,6 +16,7 @@ import type { LaggingFollowers } from './peers/lagging-followers.ts';
 import type { Quiescence, Liveness } from './peers/liveness.ts';
 import type { PeerRegistry } from './peers/peer-registry.ts';
 import type { PeerReports } from './peers/peer-reports.ts';
+import type { OwnCluster } from './peers/own-cluster.ts';
 
 /**
  * The parts of a node that many others use. A part picks from here those that it needs, and names any further ones
@@ -24,6 +25,7 @@ import type { PeerReports } from './peers/peer-reports.ts';
 export interface CommonDeps {
   readonly id: NodeId;
   readonly clusterId: string;
+  readonly cluster: OwnCluster;
   /** Identifies this node's data directory. */
   readonly incarnation: string;
   readonly options: ResolvedOptions;
@@ -54,4 +56,6 @@ export interface CommonDeps {
   readonly laggards: LaggingFollowers;
   readonly quiescence: Quiescence;
   readonly introduce: Introduce;
+  /** Like `introduce`, but only for nodes of this cluster. */
+  readonly askMember: Introduce;
 }

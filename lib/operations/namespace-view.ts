@@ -398,6 +398,9 @@ export function nodeWithin(node: Requests, scope: Scope): Requests {
     get levels() {
       return node.levels;
     },
+    get clusterIdentity() {
+      return node.clusterIdentity;
+    },
     onLevels: (listener) => node.onLevels?.(listener) ?? (() => undefined),
     ...givenOf({ replica: node.replica, keeps: node.keeps }),
     whole: node,

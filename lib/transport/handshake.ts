@@ -68,6 +68,7 @@ export function introductionTo(
     release: VERSION,
     ...(identity.peerAddress === undefined ? {} : { peerAddress: identity.peerAddress }),
     ...(policy === undefined ? {} : { configIndex: policy.configIndex, timeMs: policy.timeMs }),
+    ...(policy?.clusterIdentity === undefined ? {} : { clusterIdentity: policy.clusterIdentity }),
     ...(identity.leaseMs === undefined ? {} : { leaseMs: identity.leaseMs }),
     ...(identity.priority === undefined ? {} : { priority: identity.priority }),
   };

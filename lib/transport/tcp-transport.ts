@@ -265,7 +265,9 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     const answering = this.#links.get(hello.from)?.answering;
     const refusal =
       judgeIdentity(hello, identity) ?? judgeTwin(hello, answering) ?? policy?.judge(hello) ?? null;
-    if (refusal?.code === 'WRONG_CLUSTER') return policy?.judgeForeigner?.(hello) ?? refusal;
+    // A node whose identity differs has its own data, and must not be contacted as a possible member.
+    if (refusal?.code === 'WRONG_CLUSTER' && hello.clusterId !== identity.clusterId)
+      return policy?.judgeForeigner?.(hello) ?? refusal;
     if (refusal !== null) return refusal;
     return this.#links.has(hello.from) ? null : unknownPeer(hello, identity);
   }

@@ -79,6 +79,8 @@ export interface PeerPolicy {
    * peer is refused in any case.
    */
   judgeForeigner?(other: PeerIntroduction): PeerRefusal | null;
+  /** See `ClusterLabel.clusterIdentity`. */
+  readonly clusterIdentity?: string | undefined;
   /** Index of the configuration in force. */
   readonly configIndex: number;
   /** The cluster's time, as far as this node knows it. */

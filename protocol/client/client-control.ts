@@ -1,5 +1,6 @@
 import { type ByteWriter, readU16 } from '../byte-writer.ts';
 import { beginFrame, endFrame, frameFlags } from './client-frame.ts';
+import { type ClusterLabel, decodeClusterIdentity, decodeLabel } from '../cluster-label.ts';
 import {
   CLIENT_MAGIC,
   FRAME_HEADER_BYTES,
@@ -34,12 +35,13 @@ export interface MemberAddress {
 /** The levels in force, by component: `engine`, `machine`, or the name of a part. One that is not active is absent. */
 export type Levels = Readonly<Record<string, number>>;
 
-export interface Welcome {
+export interface Welcome extends ClusterLabel {
   /** The protocol version that both sides use from now on. */
   readonly version: number;
   /** The node's release of Cordwood, such as `0.14.0`. Absent: 0.13.0 at the latest. */
   readonly release?: string | undefined;
-  readonly clusterId: string;
+  /** The ID of the cluster from whose data this one was restored or recovered, if the node was. */
+  readonly restoredFrom?: string | undefined;
   readonly nodeId: number;
   readonly leader: LeaderHint | null;
   /** Maximum size of a frame that the node accepts, including the length field. */
@@ -82,7 +84,7 @@ export interface Welcome {
 }
 
 /** The result of a successful `login`: the identity under which the node knows the client. */
-export interface LoggedIn {
+export interface LoggedIn extends Pick<ClusterLabel, 'clusterIdentity'> {
   readonly name: string;
   readonly rights: readonly string[];
   /** The welcome names no leader to a client that must log in first. */
@@ -119,7 +121,8 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
   const fields = decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'welcome');
   return {
     version: fields.integer('version', 255),
-    clusterId: fields.string('clusterId'),
+    ...decodeLabel(fields),
+    ...(fields.has('restoredFrom') ? { restoredFrom: fields.string('restoredFrom') } : {}),
     nodeId: fields.integer('nodeId'),
     leader: leaderOf(fields.fields('leader')),
     maxFrameBytes: fields.integer('maxFrameBytes'),
@@ -185,6 +188,7 @@ export function decodeLoggedIn(bytes: Uint8Array, start: number, end: number): L
   return {
     name: fields.string('name'),
     rights: fields.strings('rights'),
+    ...decodeClusterIdentity(fields),
     leader: leaderOf(fields.fields('leader')),
     ...(fields.has('namespace') ? { namespace: fields.string('namespace') } : {}),
     ...levelsOf(fields),
@@ -193,14 +197,25 @@ export function decodeLoggedIn(bytes: Uint8Array, start: number, end: number): L
   };
 }
 
-/** Writes the frame that says what has changed since the welcome: the leader, the levels in force, or the members. */
+/** Writes the frame that says what has changed since the welcome: the leader, the levels in force, the members, or the identity. */
 export function encodeLeader(
   out: ByteWriter,
   leader: LeaderHint | null,
   levels?: Levels | null,
   members?: readonly MemberAddress[],
+  clusterIdentity?: string,
 ): void {
-  encodeValueFrame(out, Kind.leader, 0, 0, { leader, levels, members });
+  encodeValueFrame(out, Kind.leader, 0, 0, { leader, levels, members, clusterIdentity });
+}
+
+/**
+ * Returns the cluster's identity in a `leader` frame, as in the welcome.
+ *
+ * @throws CordwoodError `PROTOCOL_ERROR`
+ */
+export function decodeIdentityOfLeader(bytes: Uint8Array, start: number, end: number): string | undefined {
+  return decodeClusterIdentity(decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'leader'))
+    .clusterIdentity;
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { Index, NodeId, Role, Term } from '../../lib/core/types.ts';
+import type { ClusterLabel } from '../cluster-label.ts';
 
 /* The response to the admin operation `log`. Its texts are for people, and their wording may change in any release. */
 
@@ -41,10 +42,9 @@ export interface RaftEvent {
 }
 
 /** One node's Raft state and log entries at a single instant. */
-export interface NodeLog {
+export interface NodeLog extends ClusterLabel {
   readonly id: NodeId;
   readonly state: 'up';
-  readonly clusterId: string;
   readonly role: Role;
   readonly term: Term;
   /** The candidate that this node voted for in `term`; null if it has not voted. */

@@ -68,13 +68,18 @@ print(db.command(2, "jobs", "mine"))
   t.strictSame(lines, ['(0, 1)']);
 });
 
-t.test('the client in Python writes nothing to another cluster at an old address', { skip }, async (t) => {
-  const mine = await openServer(t);
-  const other = await openServer(t);
-  other.node.clusterId = 'another';
-  const lines = await python(
-    mine.port,
-    `
+for (const label of [{ clusterId: 'another' }, { clusterIdentity: 'theirs' }, { clusterIdentity: undefined }])
+  t.test(
+    `the client in Python writes nothing to a node with another ${Object.keys(label)[0]!}`,
+    { skip },
+    async (t) => {
+      const mine = await openServer(t);
+      const other = await openServer(t);
+      for (const { node } of [mine, other]) Object.assign(node, { clusterIdentity: 'ours' });
+      Object.assign(other.node, label);
+      const lines = await python(
+        mine.port,
+        `
 db.connect()
 db.addresses = itertools.cycle(["127.0.0.1:${other.port}", "127.0.0.1:${mine.port}"])
 for _ in range(2):
@@ -85,10 +90,11 @@ for _ in range(2):
         except RuntimeError as error:
             print(error)
 `,
+      );
+      t.equal(other.node.commandsApplied, 0);
+      t.strictSame(lines, ['(0, 1)', '(0, 2)', '(0, 3)', '(0, 4)']);
+    },
   );
-  t.equal(other.node.commandsApplied, 0);
-  t.strictSame(lines, ['(0, 1)', '(0, 2)', '(0, 3)', '(0, 4)']);
-});
 
 t.test('the client in Python speaks TLS and logs in', { skip }, async (t) => {
   const authority = createAuthority('test', 30);

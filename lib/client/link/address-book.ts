@@ -100,6 +100,10 @@ export class AddressBook {
     for (const address of addresses) if (!this.#entries.has(address)) this.#add(address).isSpare = true;
   }
 
+  addresses(): string[] {
+    return [...this.#entries.keys()];
+  }
+
   spares(): string[] {
     return [...this.#entries.values()].filter(({ isSpare }) => isSpare).map(({ address }) => address);
   }
@@ -232,6 +236,11 @@ export class AddressBook {
   get refusal(): ErrorCode | null {
     const [first] = this.#entries.values();
     return this.hopeless && REFUSALS.has(first!.lasting) ? first!.lasting : null;
+  }
+
+  /** The error code with which any node has refused the client's identity, or the client that of a node; otherwise null. */
+  get anyRefusal(): ErrorCode | null {
+    return this.#primaries().find(({ lasting }) => REFUSALS.has(lasting))?.lasting ?? null;
   }
 
   /** Describes what happened at each address, for error messages. */

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { readFile, stat } from 'node:fs/promises';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { labelOf } from '../../../protocol/cluster-label.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
@@ -31,11 +32,16 @@ const WATCH_MS = 2_000;
 const CHECKS_PER_SCRUB = 15;
 const SMALL_FILES = [IDENTITY_FILE, PEER_FILE];
 
+/** The running cluster that a new directory joins. */
+export type JoinedCluster = Pick<Identity, 'clusterId' | 'clusterIdentity' | 'members'>;
+
 export interface DataDirectoryOptions {
   /** Created if it is missing, readable by its owner only. */
   readonly path: string;
   /** Cluster of a new directory. An existing directory records its own cluster, and the caller compares the two. */
   readonly clusterId: string;
+  /** Recorded in a new directory, like `clusterId`. */
+  readonly clusterName?: string;
   readonly nodeId: NodeId;
   /** The initial members; stored in the identity of a new directory, ignored for an existing one. */
   readonly members: readonly Member[];
@@ -45,7 +51,7 @@ export interface DataDirectoryOptions {
    * Called for a new directory, instead of using `clusterId` and `members`, to find out which cluster the node is going
    * to join. If it fails, `open` fails with the same error and leaves nothing behind.
    */
-  readonly join?: () => Promise<Pick<Identity, 'clusterId' | 'members'>>;
+  readonly join?: () => Promise<JoinedCluster>;
   readonly sizes?: Partial<LogSizes>;
 }
 
@@ -129,7 +135,15 @@ export class DataDirectory {
   useFeatures(features: readonly string[], disk: Disk = new NodeDisk()): void {
     const { features: before = [], ...identity } = this.identity;
     if (before.join() === features.join()) return;
-    const next = features.length === 0 ? identity : { ...identity, features };
+    this.#setIdentity(features.length === 0 ? identity : { ...identity, features }, disk);
+  }
+
+  /** Durably records the cluster's name or identity. Throws `DISK_FULL` or `LOG_FAILED`. */
+  recordCluster(facts: Pick<Identity, 'clusterIdentity' | 'clusterName'>, disk: Disk): void {
+    this.#setIdentity({ ...this.identity, ...facts }, disk);
+  }
+
+  #setIdentity(next: Identity, disk: Disk): void {
     try {
       // A node with a full disk keeps running, so it must be able to record the features that the others
       // activate.
@@ -284,15 +298,16 @@ async function incarnationAt(path: string): Promise<string | null> {
 export function createDirectory(
   disk: Disk,
   directory: string,
-  options: Pick<DataDirectoryOptions, 'clusterId' | 'nodeId' | 'members' | 'machine' | 'sizes'>,
-  joined?: Pick<Identity, 'clusterId' | 'members'>,
+  options: Omit<DataDirectoryOptions, 'path' | 'join'>,
+  joined?: JoinedCluster,
   incarnation: string = randomUUID(),
 ): Identity {
   refuseForeign(disk, directory);
-  const { clusterId, members } = joined ?? options;
-  const { machine } = options;
+  const { members } = joined ?? options;
+  const { clusterName, machine } = options;
   const identity: Identity = {
-    clusterId,
+    ...labelOf(joined ?? options),
+    ...(clusterName === undefined ? {} : { clusterName }),
     nodeId: options.nodeId,
     incarnation,
     members,
@@ -443,7 +458,7 @@ function isUnused(disk: Disk, directory: string, identity: Identity): boolean {
 }
 
 /** The identity of a new directory whose node waits to be added to a running cluster. */
-export type JoiningIdentity = Pick<Identity, 'clusterId' | 'nodeId' | 'members' | 'incarnation'>;
+export type JoiningIdentity = JoinedCluster & Pick<Identity, 'clusterName' | 'nodeId' | 'incarnation'>;
 
 /** Returns the identity in a directory; null if there is none. */
 export function identityIn(directory: string): Identity | null {

@@ -38,6 +38,8 @@ const FOOTER_MAGIC = 0x45535743; // "CWSE"
 /** Where a backup comes from. */
 export interface SnapshotOrigin {
   readonly clusterId: string;
+  /** Empty if the cluster has no name. Absent in a backup of 0.14.0 or earlier. */
+  readonly clusterName?: string;
   /** The node that made the backup. */
   readonly nodeId: number;
   /** When it was made, by that node's clock, in milliseconds since 1970. */

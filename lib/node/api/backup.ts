@@ -143,6 +143,7 @@ export class Backups {
     const { name: machine, version: machineVersion } = state.machine;
     const origin = {
       clusterId,
+      clusterName: this.#deps.options.clusterName,
       nodeId,
       createdMs: Math.floor(loop.runtime.wallNow()),
       machine,

@@ -1,11 +1,17 @@
 import { isSameAddress } from '../../../protocol/address.ts';
+import type { ClusterLabel } from '../../../protocol/cluster-label.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { canElect, isVoter } from '../../core/quorum.ts';
 import type { Member, NodeId } from '../../core/types.ts';
+import { commonLabel } from '../peers/cluster-list.ts';
 import { answerOrReason, newestOf } from '../peers/introduce.ts';
 
-/** Asks a node who it is, and passes it a request. */
-export type Ask = (address: string, request: IntroduceRequest) => Promise<Introduction>;
+/** Asks a node who it is, and passes it a request. With `cluster`, see `withinCluster`. */
+export type Ask = (
+  address: string,
+  request: IntroduceRequest,
+  cluster?: ClusterLabel,
+) => Promise<Introduction>;
 
 export interface Claimant {
   /** Identifies the new data directory. */
@@ -37,6 +43,7 @@ export class IdClaim {
   /** Tries to get an id from the members that have answered. May be called again for the same claim. */
   async attempt(members: readonly Introduction[]): Promise<ClaimedId> {
     const { config } = newestOf(members);
+    const cluster = commonLabel(members);
     this.#wanted ||= 1 + Math.max(...members.map(highestOf));
     const voters = config.members.filter(({ id }) => isVoter(config, id)).sort((a, b) => a.id - b.id);
     const giving = new Set<NodeId>();
@@ -46,7 +53,7 @@ export class IdClaim {
         refusals.push(`node ${voter.id} used to run at this address`);
         continue;
       }
-      const answer = await this.#askOne(voter);
+      const answer = await this.#askOne(voter, cluster);
       if (typeof answer === 'string') refusals.push(answer);
       else if (answer.isGiven === true) giving.add(voter.id);
       else {
@@ -62,9 +69,9 @@ export class IdClaim {
     return { id: null, why };
   }
 
-  async #askOne({ id, peerAddress }: Member): Promise<Introduction | string> {
+  async #askOne({ id, peerAddress }: Member, cluster: ClusterLabel): Promise<Introduction | string> {
     const answer = await answerOrReason(
-      this.#ask(peerAddress, { claim: { id: this.#wanted, ...this.#claimant } }),
+      this.#ask(peerAddress, { claim: { id: this.#wanted, ...this.#claimant } }, cluster),
     );
     if (typeof answer === 'string' || answer.nodeId === id) return answer;
     if (answer.nodeId === 0)

@@ -1,7 +1,7 @@
 import { isSameAddress } from '../../../protocol/address.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { NodeId } from '../../core/types.ts';
-import { mustBeOneCluster } from '../peers/cluster-list.ts';
+import { commonLabel } from '../peers/cluster-list.ts';
 import { isFromMember } from '../peers/introduce.ts';
 
 /** An address of the list, and the answer of the node there, or the reason why it does not answer. */
@@ -46,7 +46,7 @@ export function nextStep(own: OwnPosition, answers: readonly ListedNode[], isLat
     typeof said === 'string' ? [{ address, said }] : [],
   );
   const members = heard.filter(isFromMember);
-  mustBeOneCluster(members);
+  if (members.length > 0) commonLabel(members);
   const mayBegin = own.position > 0 && heard.every((other) => isBeginning(other, own.clusterId));
   if (mayBegin && silent.length === 0) return { kind: 'initial', id: own.position };
   if (members.length > 0 && (!mayBegin || isLate)) return { kind: 'joining', members };

@@ -1,13 +1,16 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import { type Claim, Claims } from '../../backup/claims.ts';
+import { listHistories } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import { pause } from '../../util/runtime.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
 import { FINISH_MS } from './leader-term.ts';
+import { checkBackupName } from './name-check.ts';
 import type { Troubles } from './troubles.ts';
 
 /** How often a node looks whether it has a successor. */
 export const CLAIM_POLL_MS = 1_000;
+const STOPPING_CODES: readonly ErrorCode[] = ['SUPERSEDED', 'UNSUPPORTED', 'WRONG_CLUSTER'];
 const TASK = 'checking whether another node has taken over the backup';
 
 /** Keeps the claim of a node that restores itself, and stops the node when another has taken its place. */
@@ -30,7 +33,7 @@ export class ClaimKeeper {
   /**
    * Resolves when the claim is held. A node that has its data starts without it if the store does not answer.
    *
-   * @throws CordwoodError `SUPERSEDED`, `UNSUPPORTED`
+   * @throws CordwoodError `SUPERSEDED`, `UNSUPPORTED`, `WRONG_CLUSTER`
    */
   async start(): Promise<void> {
     const { failed, runtime } = this.#node;
@@ -58,24 +61,25 @@ export class ClaimKeeper {
 
   async #keep(): Promise<void> {
     const { signal } = this.#closed;
-    const claims = new Claims(this.#repository.with({ signal }));
+    const repository = this.#repository.with({ signal });
+    const claims = new Claims(repository);
     while (!signal.aborted) {
       try {
-        if (this.#claim === null) this.#onHeld((this.#claim = await this.#take(claims)).number);
+        if (this.#claim === null) this.#onHeld((this.#claim = await this.#take(repository, claims)).number);
         else if (await claims.isLost(this.#claim)) throw this.#superseded();
         this.#troubles.succeeded(TASK);
       } catch (error) {
         if (this.#closed.signal.aborted) return;
-        if (CordwoodError.is(error) && (error.code === 'SUPERSEDED' || error.code === 'UNSUPPORTED'))
-          throw error;
+        if (CordwoodError.is(error) && STOPPING_CODES.includes(error.code)) throw error;
         this.#troubles.failed(TASK, error);
       }
       await pause(this.#node.runtime, CLAIM_POLL_MS, signal);
     }
   }
 
-  async #take(claims: Claims): Promise<Claim> {
-    const { environment, incarnation } = this.#node;
+  async #take(repository: Repository, claims: Claims): Promise<Claim> {
+    const { clusterId, environment, incarnation, options } = this.#node;
+    await checkBackupName(repository, await listHistories(repository), options, clusterId);
     const latest = await claims.latest();
     const isFree = latest === null || (await claims.isReleased(latest));
     if (latest?.holder === incarnation && !isFree) return latest;

@@ -1,6 +1,7 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { extentOf } from '../../backup/choose-history.ts';
+import { HistoryName } from '../../backup/history-name.ts';
 import {
   Bases,
   clusterTagOf,
@@ -19,6 +20,7 @@ import type { ServiceDeps } from '../services/node-service.ts';
 import { checkKeys } from './key-check.ts';
 import type { LeaderTerm } from './leader-term.ts';
 import { type Descent, recordOrigins } from './lineage.ts';
+import { checkBackupName } from './name-check.ts';
 
 const POLL_MS = 10;
 
@@ -45,6 +47,8 @@ export async function findHistory(
   const { log, node, repository } = leader;
   const all = await listHistories(repository);
   const { parent, parentHistory } = node.environment;
+  const { clusterName } = node.options;
+  await checkBackupName(repository, all, node.options, node.clusterId);
   await checkKeys(repository, ancestryIn(all, node));
   const own = sourceOf(leader);
   /** A history of this cluster that cannot be continued. */
@@ -62,12 +66,15 @@ export async function findHistory(
     const standing = bases.length === 0 ? null : await log.compare(pieces, bases, claim);
     if (standing?.is === 'foreign') continue;
     const isCopy = twins.some(({ place }) => place !== own.place);
+    // The original may still be running under the name that its copy has given up.
+    if (isCopy) await checkBackupName(repository, [history], { clusterName });
     const isAlike = !isCopy && history.isEncrypted === (repository.keyId !== null);
     if (standing?.is === 'own' && isAlike && !(await hasUndone(leader, history, standing.head))) {
       if (twins.length === 0) {
         await beforeWrite(standing.head);
         await markSource(leader, history);
       }
+      await HistoryName.record(repository, history, clusterName);
       return { history, head: standing.head, claim: standing.claim };
     }
     if (standing === null) {
@@ -140,6 +147,7 @@ export async function beginHistory(
   const { node, repository } = leader;
   const whose = { cluster: clusterTagOf(node.clusterId), isEncrypted: repository.keyId !== null };
   const history = newHistory(whose, after, node.clock.read(), node.runtime.random());
+  await HistoryName.record(repository, history, node.options.clusterName);
   await markSource(leader, history);
   // Confirm leadership after the marker is written, so that every later leader sees this history. Otherwise
   // two lines could begin, as if they belonged to two clusters.
@@ -169,7 +177,9 @@ export async function markFollower(
 ): Promise<void> {
   const { incarnation } = sourceOf({ node });
   const [next] = await Sources.all(repository, history, incarnation);
-  if (next?.incarnation !== incarnation) await markSource({ node, repository }, history);
+  if (next?.incarnation === incarnation) return;
+  await checkBackupName(repository, [history], node.options);
+  await markSource({ node, repository }, history);
 }
 
 function sourceOf({ node }: Pick<LeaderTerm, 'node'>): { incarnation: number; place: number } {

@@ -21,6 +21,7 @@ import type { ServiceDefinition } from '../services/node-service.ts';
 import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { CLAIM_POLL_MS, superseded } from './claim-keeper.ts';
 import { LAST_BASE_MS } from './history-writer.ts';
+import { checkBackupName } from './name-check.ts';
 import { beginningAt, firstConfig } from './restored-log.ts';
 import { Obstacle, type ObstacleKind } from '../../backup/obstacle.ts';
 
@@ -49,11 +50,11 @@ const ADVICE: Readonly<Record<ObstacleKind, string>> = {
 
 /**
  * Fills the empty directory of a single node with the latest state in its backup. The node keeps the
- * cluster's id and continues the history, so it needs no new base, and clients of its predecessor continue. A
+ * cluster's ID and identity and continues the history, so it needs no new base, and clients of its predecessor continue. A
  * store that does not answer fails the start, after minutes if it only throttles: it must not be mistaken for
  * an empty store.
  *
- * @throws CordwoodError what `findRestorePoint` throws; `SUPERSEDED`, `UNSUPPORTED`, `INCOMPATIBLE_VERSION`
+ * @throws CordwoodError what `findRestorePoint` throws; `SUPERSEDED`, `UNSUPPORTED`, `INCOMPATIBLE_VERSION`, `WRONG_CLUSTER`
  */
 export async function restoreIfEmpty(
   options: NodeOptions,
@@ -71,8 +72,9 @@ export async function restoreIfEmpty(
     const warn = (text: string): void => logger.warn({ needsOperator: true }, text);
     const repository = new Repository({ ...settings, runtime, signal: options.joinSignal, onWait: warn });
     const machine = options.machine.name;
-    const whose = { nodeId, members, machine, incarnation: randomUUID() };
+    const whose = { clusterName: resolved.clusterName, nodeId, members, machine, incarnation: randomUUID() };
     const check = (config: Config): void => checkConfig(config, resolved);
+    await checkBackupName(repository, await listHistories(repository), resolved);
     const latest = await new Claims(repository).latest();
     await checkBeforeClaim(repository, latest, machine, check).catch(withAdvice);
     await claim(

@@ -4,12 +4,12 @@ import { tell } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Applier } from '../loop/applier.ts';
 
-export interface LevelWatchDeps extends Pick<CommonDeps, 'core' | 'state'> {
+export interface LevelWatchDeps extends Pick<CommonDeps, 'cluster' | 'core' | 'failed' | 'state'> {
   readonly applier: Pick<Applier, 'applied'>;
 }
 
 /**
- * Tracks the levels in force, for clients. It follows what has been applied, and not the latest
+ * Tracks the levels in force and the cluster's identity, for clients. It follows what has been applied, and not the latest
  * configuration: a client that relied on an activation which is then cut from the log would finalize the
  * upgrade unintentionally.
  */
@@ -36,14 +36,29 @@ export class LevelWatch {
 
   /** Called in each turn before answers leave, so that a client whose command has raised a level hears of that first. */
   turn(): void {
-    const { applier, core, state } = this.#deps;
-    if (state.features === this.#features) return;
+    const { features } = this.#deps.state;
+    if (features === this.#features) return;
+    const isIdentityNew = this.#followIdentity(features);
+    if (this.#followLevels(features) || isIdentityNew) tell(this.#listeners, undefined);
+  }
+
+  #followIdentity(features: readonly string[]): boolean {
+    try {
+      return this.#deps.cluster.follow(features);
+    } catch (error) {
+      this.#deps.failed(error as Error);
+      return false;
+    }
+  }
+
+  #followLevels(features: readonly string[]): boolean {
+    const { applier, core } = this.#deps;
     const { applied } = applier;
     const hasCaughtUp =
       core.leader !== 0 && applied >= core.configIndex && core.termAt(applied) === core.term;
-    if (this.#levels === null && !hasCaughtUp) return;
-    this.#features = state.features;
-    this.#levels = levelsIn(state.features);
-    tell(this.#listeners, undefined);
+    if (this.#levels === null && !hasCaughtUp) return false;
+    this.#features = features;
+    this.#levels = levelsIn(features);
+    return true;
   }
 }

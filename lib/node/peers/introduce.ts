@@ -1,3 +1,4 @@
+import { type ClusterLabel, compareLabels, labelOf, labelText } from '../../../protocol/cluster-label.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { askByName } from '../../transport/ask-introduction.ts';
@@ -23,6 +24,21 @@ const PAUSE_MS = 250;
 export function introducer(names: PeerNames | undefined, tls: PeerTls | undefined): Introduce {
   return (address, timeoutMs, signal, request) =>
     askByName(names, address, { timeoutMs, signal, tls, request });
+}
+
+/**
+ * Returns how to ask the nodes of one cluster. A node of another cluster does not act on the request, and counts as
+ * unreachable. A node without an ID belongs to no cluster yet, so its answer is passed on.
+ */
+export function withinCluster(cluster: ClusterLabel, introduce: Introduce): Introduce {
+  return async (address, timeoutMs, signal, request) => {
+    const answer = await introduce(address, timeoutMs, signal, { ...request, cluster: labelOf(cluster) });
+    if (answer.nodeId === 0 || compareLabels(cluster, answer) !== 'other') return answer;
+    throw new CordwoodError(
+      'UNREACHABLE',
+      `a node of another cluster, ${labelText(answer)}, answers at ${address}`,
+    );
+  };
 }
 
 /** Resolves to the answer of a node, or to the reason why there is none. */

@@ -192,11 +192,11 @@ class Autopilot implements NodeService {
 
   /** Resolves when the leader and the connected members have the news, or have had time enough. */
   async #tellAll(news: IntroduceRequest): Promise<void> {
-    const { electionTimeoutMs, introduce } = this.#deps;
+    const { askMember, electionTimeoutMs } = this.#deps;
     const limitMs = TELL_LIMIT * electionTimeoutMs;
     // Just after a partition, a node hears its leader before its own connection is back.
     const addresses = new Set([this.#locator.reached, this.#leaderAddress ?? []].flat());
-    await Promise.allSettled([...addresses].map((address) => introduce(address, limitMs, undefined, news)));
+    await Promise.allSettled([...addresses].map((address) => askMember(address, limitMs, undefined, news)));
   }
 
   get #leaderAddress(): string | null {
@@ -210,13 +210,13 @@ class Autopilot implements NodeService {
     request: IntroduceRequest,
     deadlineMs: number,
   ): Promise<(AddedAnswer & Pick<Introduction, 'config'>) | null> {
-    const { core, electionTimeoutMs, id, introduce, runtime } = this.#deps;
+    const { askMember, core, electionTimeoutMs, id, runtime } = this.#deps;
     if (core.leader === id) return { ...this.#answer(request), config: core.config };
     const address = this.#leaderAddress;
     const limitMs = Math.max(1, Math.min(electionTimeoutMs, deadlineMs - runtime.now()));
     return address === null
       ? null
-      : introduce(address, limitMs, this.#closed.signal, request).catch(() => null);
+      : askMember(address, limitMs, this.#closed.signal, request).catch(() => null);
   }
 
   #answer({ claim, leaves, settles, stops, waits }: IntroduceRequest): AddedAnswer {

@@ -13,7 +13,7 @@ import { isPlaceholder, knowsAt } from './member-addresses.ts';
 
 export type LocatorDeps = Pick<
   CommonDeps,
-  'options' | 'clusterId' | 'incarnation' | 'core' | 'connected' | 'registry' | 'introduce' | 'failed'
+  'options' | 'incarnation' | 'core' | 'connected' | 'registry' | 'askMember' | 'failed'
 >;
 
 /** An address at which a member has not answered for so long is forgotten. */
@@ -135,16 +135,16 @@ export class Locator implements MemberLocator {
   }
 
   async #announceAt(address: string, signal: AbortSignal): Promise<void> {
-    const { incarnation, introduce, options } = this.#deps;
+    const { askMember, incarnation, options } = this.#deps;
     const waits = { id: options.id, incarnation, peerAddress: options.peerAddress };
-    const answer = await introduce(address, ASK_TIMEOUT_MS, signal, { waits }).catch(() => null);
+    const answer = await askMember(address, ASK_TIMEOUT_MS, signal, { waits }).catch(() => null);
     if (answer !== null && !signal.aborted) this.#learn(address, answer);
   }
 
   #learn(address: string, answer: Introduction): void {
-    const { clusterId, connected, failed, options, registry } = this.#deps;
+    const { connected, failed, options, registry } = this.#deps;
     const { config, incarnation, nodeId, reached = [], stopped = [] } = answer;
-    if (answer.clusterId !== clusterId || nodeId === 0) return;
+    if (nodeId === 0) return;
     if (config.retired?.includes(options.id) === true)
       failed(new CordwoodError('NODE_REMOVED', removedReplicaMessage(options.id)));
     if (registry.objectionTo(nodeId, incarnation) === null) this.heardFrom(nodeId, address);

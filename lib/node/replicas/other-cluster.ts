@@ -1,7 +1,6 @@
 // Whether a volume belongs to the cluster that a replica's settings describe. A replica runs whatever directory it finds, and
 // its list may change completely, so only the cluster's name keeps two programs with the same `dataDir` apart.
-import { CordwoodError } from '../../../protocol/errors.ts';
-import { nameText, wasCreatedAs } from '../peers/cluster-list.ts';
+import { acceptedNames, nameText, otherDirectory, otherNameIn } from '../peers/cluster-name.ts';
 import type { Placement } from './placement.ts';
 import { hasData } from './slot-choice.ts';
 import type { Note, SlotState } from './volume.ts';
@@ -28,13 +27,7 @@ export function refuseOtherCluster(
   const filled = slots.filter(hasData);
   for (const state of filled) {
     const other = otherNameOf(state, slots, own);
-    if (other === null) continue;
-    throw new CordwoodError(
-      'WRONG_CLUSTER',
-      `${files.directoryOf(state.slot)} belongs to another cluster: the directory has ${other}, but this replica has ` +
-        `${nameText(own.clusterName)}. Give each cluster a dataDir of its own. If it is the same cluster, correct ` +
-        "clusterName or, to rename the cluster, set formerClusterName to the data's name ('' if it has none)",
-    );
+    if (other !== null) throw otherDirectory(files.directoryOf(state.slot), other, own);
   }
   if (own.clusterName !== '' || own.hasNames) return null;
   const apart = filled.find(
@@ -50,7 +43,6 @@ export function refuseOtherCluster(
 
 /** Describes the name of a slot's data if the replica may not use it; otherwise null. */
 function otherNameOf({ identity, note }: SlotState, slots: readonly SlotState[], own: Own): string | null {
-  const accepted = [own.clusterName, own.formerClusterName ?? own.clusterName];
   // A slot that has lost its note, or was unused when the cluster got its first name, must not stop all replicas.
   const isVouchedFor = slots.some(
     (other) =>
@@ -58,8 +50,7 @@ function otherNameOf({ identity, note }: SlotState, slots: readonly SlotState[],
   );
   const { clusterName: name } = note;
   if (isVouchedFor && (name ?? '') === '') return null;
-  if (name !== undefined) return accepted.includes(name) ? null : nameText(name);
-  // Without a name in the note, only the cluster's ID tells.
-  if (identity === null || accepted.some((one) => wasCreatedAs(identity, one) !== false)) return null;
-  return wasCreatedAs(identity, '') === true ? nameText('') : 'another clusterName';
+  // The note comes first, because it also names a slot that has no identity yet, and because 0.14.0 renames only there.
+  if (name !== undefined) return acceptedNames(own).includes(name) ? null : nameText(name);
+  return identity === null ? null : otherNameIn(identity, own);
 }

@@ -1,5 +1,6 @@
 import { setMaxListeners } from 'node:events';
 import { formatAddress, parseAddress } from '../../../protocol/address.ts';
+import { compareLabels } from '../../../protocol/cluster-label.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction, JoiningNode } from '../../../protocol/peer/introduction.ts';
 import type { Identity } from '../../log/directory/identity.ts';
@@ -101,13 +102,15 @@ export class SlotFinder {
   }
 
   /** Whether the cluster has removed this node, as far as the first member that answers knows. */
-  async isRemoved({ clusterId, nodeId }: Identity, own: string): Promise<boolean> {
+  async isRemoved(identity: Identity, own: string): Promise<boolean> {
     const { placement, volume } = this.#deps;
     const others = new Set([...placement.list, ...(await volume.running())]);
     others.delete(own);
-    const answer = await this.#ask([...others], {}, isFromMember);
+    const isOfCluster = (one: Introduction): boolean =>
+      isFromMember(one) && compareLabels(identity, one) !== 'other';
+    const answer = await this.#ask([...others], {}, isOfCluster);
     // A configuration names a node as retired only when its removal is final.
-    return answer?.clusterId === clusterId && answer.config.retired?.includes(nodeId) === true;
+    return answer?.config.retired?.includes(identity.nodeId) === true;
   }
 
   /** Returns how replicas without a list are found by their names; undefined with a list. */

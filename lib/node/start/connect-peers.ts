@@ -14,7 +14,7 @@ import { announcedFeatures } from '../members/activation.ts';
 import { listenEverywhere } from '../options/listen-place.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { isSameList, listText } from '../peers/cluster-list.ts';
-import { ASK_TIMEOUT_MS, type Introduce } from '../peers/introduce.ts';
+import { ASK_TIMEOUT_MS, type Introduce, withinCluster } from '../peers/introduce.ts';
 
 export interface ConnectPeersOptions {
   readonly directory: Pick<DataDirectory, 'identity' | 'isNew' | 'peers'>;
@@ -108,7 +108,7 @@ async function waitToBeAdded(
     runtime,
     signal: closed,
     isWaiting: () => policy.introduction().config.voters.length === 0,
-    introduce,
+    introduce: withinCluster(directory.identity, introduce),
     onAnswers: (answers) => {
       if (isTold || join === null) return;
       isTold = true;

@@ -1,8 +1,9 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
-import type { Member } from '../../core/types.ts';
+import type { JoinedCluster } from '../../log/directory/data-directory.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { mustBeOneCluster, mustHaveName } from '../peers/cluster-list.ts';
+import { commonLabel } from '../peers/cluster-list.ts';
+import { mustHaveName } from '../peers/cluster-name.ts';
 import { askMembers, type Introduce, keepAsking, newestOf } from '../peers/introduce.ts';
 import { mustKnowFeatures } from '../peers/peer-registry.ts';
 
@@ -13,10 +14,7 @@ import { mustKnowFeatures } from '../peers/peer-registry.ts';
  * @throws CordwoodError `UNREACHABLE` if no member answers in time, `WRONG_CLUSTER` if they are of another cluster,
  * `ID_RETIRED` or `INCARNATION_CHANGED` if the node's id is taken
  */
-export async function joinCluster(
-  options: ResolvedOptions,
-  introduce: Introduce,
-): Promise<{ clusterId: string; members: readonly Member[] }> {
+export async function joinCluster(options: ResolvedOptions, introduce: Introduce): Promise<JoinedCluster> {
   const { addresses, advice, timeoutMs, signal } = options.join!;
   const { id, logger, runtime } = options;
   const deadlineMs = runtime.now() + timeoutMs;
@@ -28,9 +26,9 @@ export async function joinCluster(
     throw new CordwoodError('UNREACHABLE', `no member of the cluster answers: ${reasons.join('; ')}`);
   };
   const members = await keepAsking(ask, { logger, runtime, signal });
-  mustBeOneCluster(members);
+  const label = commonLabel(members);
   mustHaveName(members, options);
-  const { config, clusterId } = newestOf(members);
+  const { config } = newestOf(members);
   if (config.retired?.includes(id) === true) {
     const message = `node ${id} was removed from this cluster: use an ID that was never used`;
     throw new CordwoodError('ID_RETIRED', message);
@@ -43,6 +41,6 @@ export async function joinCluster(
   }
   mustKnowFeatures(config, options.features);
   for (const member of members) advice.met(member);
-  logger.info({ clusterId }, `joining: waiting to be added: ${advice.text}`);
-  return { clusterId, members: config.members };
+  logger.info({ ...label }, `joining: waiting to be added: ${advice.text}`);
+  return { ...label, members: config.members };
 }

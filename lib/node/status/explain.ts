@@ -12,9 +12,10 @@ import { movedAddress } from '../peers/cluster-list.ts';
 import { missingCopies } from '../shortage/missing-copies.ts';
 import type { DescribedNode } from './described-node.ts';
 import { aboutKeyRetention } from './key-retention.ts';
+import { type ClusterLabel, labelOf } from '../../../protocol/cluster-label.ts';
 
 /** What `node.explain` returns. docs/findings.md lists the findings. */
-export interface Explanation {
+export interface Explanation extends Partial<ClusterLabel> {
   readonly id: NodeId;
   /** True if no finding is a problem. A follower notices a silent leader only when its election timer expires. */
   readonly healthy: boolean;
@@ -40,6 +41,7 @@ export function explain(
   const worst = problems.find(({ code }) => code !== 'DATA_LOST') ?? problems[0];
   return {
     id: node.options.id,
+    ...labelOf(node.cluster),
     healthy: worst === undefined,
     summary: worst?.message ?? inShort(node, findings),
     findings,

@@ -1,6 +1,6 @@
 import { messageOf } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
-import { isCommandList } from '../../machine/features.ts';
+import { isRecord } from '../../machine/features.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { VERSION } from '../../version.ts';
@@ -10,6 +10,7 @@ import type { DescribedNode } from './described-node.ts';
 import { catchUpBytesOf, explain, type Explanation, whyNoLeader } from './explain.ts';
 import { keyMetricsOf } from './key-retention.ts';
 import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.ts';
+import { labelOf } from '../../../protocol/cluster-label.ts';
 
 /**
  * Reports the state of a node: to the program that embeds it, to clients and to the `cordwood` command.
@@ -39,7 +40,7 @@ export class NodeView {
     loop.pollLog();
     return {
       id: options.id,
-      clusterId: this.#node.clusterId,
+      ...labelOf(this.#node.cluster),
       role: core.role,
       term: core.term,
       leader: leader?.id ?? null,
@@ -124,11 +125,12 @@ export class NodeView {
 
   /** Returns the members, as this node knows them. The leader's information is the most current. */
   members(): MembersView {
-    const { clusterId, core, liveness, loop, joiningNodes, options, registry, transport } = this.#node;
+    const { cluster, core, liveness, loop, joiningNodes, options, registry, transport } = this.#node;
     loop.pollLog();
     const { config } = core;
     return {
-      clusterId,
+      id: options.id,
+      ...labelOf(cluster),
       leader: core.leader === 0 ? null : core.leader,
       configIndex: core.configIndex,
       changing: isChanging(core),
@@ -152,7 +154,7 @@ export class NodeView {
         peerAddress: this.#shown(peerAddress),
       })),
       retired: config.retired ?? [],
-      features: (config.features ?? []).filter((feature) => !isCommandList(feature)),
+      features: (config.features ?? []).filter((feature) => !isRecord(feature)),
       quorum: quorumNow(this.#node),
     };
   }

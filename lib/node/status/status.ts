@@ -7,6 +7,7 @@ import type { LatencyCounts } from '../loop/latency.ts';
 import type { QuorumView } from '../members/quorum-view.ts';
 import type { BackupStatus, ServiceStatus } from '../services/node-service.ts';
 import type { SnapshotCounts } from '../snapshots/snapshots.ts';
+import type { ClusterLabel } from '../../../protocol/cluster-label.ts';
 
 export interface PeerStatus {
   readonly id: NodeId;
@@ -21,9 +22,8 @@ export interface PeerStatus {
 }
 
 /** The current state of a node. An index is a position in the log, counted from 1. */
-export interface NodeStatus {
+export interface NodeStatus extends ClusterLabel {
   readonly id: NodeId;
-  readonly clusterId: string;
   readonly role: Role;
   readonly term: Term;
   /** The leader; null if this node knows of none. */
@@ -141,8 +141,9 @@ export interface MemberView {
 }
 
 /** The configuration in force on the node that was asked. */
-export interface MembersView {
-  readonly clusterId: string;
+export interface MembersView extends ClusterLabel {
+  /** The node that was asked. Absent if it runs 0.14.0. */
+  readonly id?: NodeId;
   readonly leader: NodeId | null;
   /** Index of this configuration, for `expectedConfigIndex`. */
   readonly configIndex: Index;

@@ -18,6 +18,7 @@ import { ownCommand } from '../../command-line/own-command.ts';
 import { printLine } from '../../command-line/print.ts';
 import { ownPartsIn } from '../replay/past-machine.ts';
 import type { ProgressDisk } from '../source/progress-disk.ts';
+import { nameText } from '../../node/peers/cluster-name.ts';
 import { nameOfSlot } from '../../node/replicas/volume.ts';
 import { addSlots, replaceSlots, volumeAround, whileRestoring } from './replica-volume.ts';
 
@@ -25,6 +26,7 @@ import { addSlots, replaceSlots, volumeAround, whileRestoring } from './replica-
 export interface NewClusterOptions {
   readonly data?: string;
   readonly cluster?: string;
+  readonly clusterName?: string;
   readonly voters?: number;
   readonly id?: number;
   readonly newId?: string;
@@ -110,6 +112,8 @@ export interface ClusterSource {
   readonly origin: string;
   /** The id of the cluster that had the data. */
   readonly parent: string;
+  /** The name of that cluster; undefined if it was not recorded. */
+  readonly parentName: string | undefined;
   /** Present if the data comes from a continuous backup. */
   readonly fork?: Required<Pick<Identity, 'parentHistory' | 'parentEnd'>>;
   /** Further fields for `--json`. */
@@ -165,14 +169,29 @@ const MAY_NOT_PAUSE =
 export async function writeCluster(
   cluster: NewCluster,
   options: NewClusterOptions,
-  { origin, parent, fork, facts, machine, isOwn, hasGaps, features, disk, bytes, write }: ClusterSource,
+  {
+    origin,
+    parent,
+    parentName,
+    fork,
+    facts,
+    machine,
+    isOwn,
+    hasGaps,
+    features,
+    disk,
+    bytes,
+    write,
+  }: ClusterSource,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
+  const { clusterName = parentName } = options;
   const written: { id: number; directory: string; incarnation: string }[] = [];
   const writeAll = async (draftOf = (directory: string) => directory): Promise<void> => {
     for (const { id, directory } of places) {
       const whose = {
         clusterId,
+        ...(clusterName === undefined ? {} : { clusterName }),
         nodeId: id,
         members,
         origin,
@@ -196,10 +215,12 @@ export async function writeCluster(
   else await writeInPlace();
   if (hasGaps && options.paused !== false) toStderr(MAY_NOT_PAUSE);
   if (options.json === true) {
-    printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
+    printLine(JSON.stringify({ clusterId, clusterName, origin, ...facts, directories: written }));
     return;
   }
   printLine(`made cluster ${clusterId} of ${oneLine(origin)}`);
+  const naming = clusterName ? ['--cluster-name', clusterName] : [];
+  if (clusterName) printLine(`Its nodes must be started with ${oneLine(nameText(clusterName))}.`);
   const list = members.map(({ peerAddress }) => peerAddress).join(',');
   const ports = clientPorts(members.map(({ peerAddress }) => peerAddress));
   if (options.voters !== undefined)
@@ -211,7 +232,7 @@ export async function writeCluster(
     // The `start` command runs stacks, and refuses the data of any other state machine.
     const start =
       (machine ?? 'stack') === 'stack' && isOwn !== true && ownPartsIn(features ?? []).length === 0
-        ? `${ownCommand()} ${oneLine(shellCommand('start', '--id', id, '--cluster', list, '--port', ports[id - 1]!, '--data', directory))}`
+        ? `${ownCommand()} ${oneLine(shellCommand('start', '--id', id, '--cluster', list, '--port', ports[id - 1]!, '--data', directory, ...naming))}`
         : `start your program with id ${id}, cluster ${list} and this dataDir`;
     printLine(`  ${start}`);
   }

@@ -16,10 +16,10 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { resultOf } from '../../operations/run-operation.ts';
+import type { ClusterLabel } from '../../../protocol/cluster-label.ts';
 
 /** A state in a backup. */
-export interface Origin {
-  readonly clusterId: string;
+export interface Origin extends ClusterLabel {
   readonly index: number;
   /** See `Base.gaps`. With other gaps, the same entry gives other steps. */
   readonly gaps?: number;

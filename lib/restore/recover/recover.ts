@@ -202,6 +202,7 @@ async function execute(
     origin: `the data of node ${best.identity.nodeId} of cluster ${plan.clusterId}, up to entry ${best.lastIndex}`,
     facts: { ...(lostData.length > 0 && { lostData }), ...factsOf(trial) },
     parent: plan.clusterId,
+    parentName: best.identity.clusterName,
     machine: best.identity.machine,
     hasGaps: lostData.length > 0,
     features: firstConfig(successor, config).features,

@@ -50,6 +50,8 @@ import { copyAll, findExisting, forAll, interrupted, itemsOf, NEVER_COPIED } fro
 import { DestructiveCommands } from '../replay/destructive-commands.ts';
 import { mayKeepNotes, Receipts } from '../copy/receipts.ts';
 import { NOTES_MAP } from '../../operations/restore-notes.ts';
+import { backupLabel, isOwnBackup } from '../source/backup-label.ts';
+import { labelText } from '../../../protocol/cluster-label.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly as?: string;
@@ -127,9 +129,9 @@ async function restorePart(
       const origin = await withContent(given, options, { from, client }, (content) =>
         past.load(content, machine),
       );
-      if (origin.clusterId !== client.clusterId)
+      if (!isOwnBackup(origin, client))
         toStderr(
-          `this is the backup of another cluster, ${origin.clusterId}; the destination cluster is ${client.clusterId}`,
+          `this is the backup of another cluster, ${labelText(origin)}; the destination cluster is ${labelText(client.clusterLabel!)}`,
         );
       const source = past.source(from, Date.now());
       const lost: string[] = [];
@@ -146,7 +148,7 @@ async function restorePart(
       const progress = new CopyProgress(client, target, origin, options.onlyMissing);
       const failed = (error: unknown): never => partly(error, origin, options);
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
-      const isRelated = origin.clusterId === client.clusterId || origin.logs.length > 1;
+      const isRelated = isOwnBackup(origin, client) || origin.logs.length > 1;
       const isInPlace = isRelated && !isBeside;
       const replaces = options.replace === true;
       const receipts = (await mayKeepNotes(client))
@@ -213,7 +215,7 @@ async function restorePart(
         const added = items.filter(
           ({ copy, existing }) => copy.accumulates !== undefined && existing !== 'kept',
         );
-        if (origin.clusterId === client.clusterId && !isBeside && origin.logs.length > 0 && added.length > 0)
+        if (isOwnBackup(origin, client) && !isBeside && origin.logs.length > 0 && added.length > 0)
           await (
             kind === undefined && options.onlyMissing !== true
               ? receipts?.noteRestore()
@@ -304,7 +306,7 @@ async function withContent(
       logs: await laterLogs(client, repository, point, options),
       text: describePoint(point),
       isLatest: options.to === undefined,
-      clusterId: point.base.about.clusterId,
+      ...backupLabel(point.base.about.clusterId, point.base.about.meta.config),
       index: point.end.index,
       gaps: point.gaps,
     };
@@ -345,7 +347,7 @@ async function withContent(
       entries: () => backup.entries(index),
     });
     const text = `a backup of cluster ${clusterId} at entry ${index}`;
-    return { text, clusterId, index, isLatest: false, logs: [] };
+    return { text, ...backupLabel(clusterId, backup.end.config), index, isLatest: false, logs: [] };
   } finally {
     backup.close();
   }

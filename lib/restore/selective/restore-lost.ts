@@ -8,6 +8,7 @@ import { interrupted } from '../copy/copy-items.ts';
 import type { Item } from '../copy/copy-sender.ts';
 import type { PartRestore } from './part-restore.ts';
 import { type Refilled, refillMap } from './refill-map.ts';
+import { isOwnBackup } from '../source/backup-label.ts';
 
 /** `cordwood restore --lost`. Resolves to the exit status. */
 export async function restoreLost(part: PartRestore, json: boolean): Promise<number> {
@@ -21,7 +22,7 @@ export async function restoreLost(part: PartRestore, json: boolean): Promise<num
     if (ofWorkflows.length === items.length) throw new UsageError(text);
     toStderr(text);
   }
-  if (origin.clusterId !== client.clusterId)
+  if (!isOwnBackup(origin, client))
     toStderr(
       'this is a backup of another cluster. Lost values are matched by revision, which ' +
         "is reliable only if the destination cluster was created from that cluster's data",

@@ -130,8 +130,8 @@ export class BinaryConnection extends Connection {
 
   override tellLeader(leader: LeaderInfo | null): void {
     if (this.flow.has(FlowHold.ending) || this.auth?.needsLogin === true) return;
-    const { levels, memberAddresses } = this.server.node;
-    this.#send((out) => encodeLeader(out, leader, levels, memberAddresses));
+    const { clusterIdentity, levels, memberAddresses } = this.server.node;
+    this.#send((out) => encodeLeader(out, leader, levels, memberAddresses, clusterIdentity));
   }
 
   override onPermissionsChange(): void {

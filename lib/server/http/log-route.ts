@@ -14,6 +14,7 @@ import type { ServerState } from '../connections/server-state.ts';
 import { errorReply, jsonReply } from '../routes/http-reply.ts';
 import type { Route } from '../routes/http-routes.ts';
 import { refuseStray } from '../routes/request-fields.ts';
+import { compareLabels } from '../../../protocol/cluster-label.ts';
 
 const PARAMETERS = ['node', 'from', 'limit'];
 const CLIENT_PORT_TIMEOUT_MS = 1_500;
@@ -103,7 +104,7 @@ async function askClientPort(
       chunks.push(chunk);
     }
     const report = JSON.parse(Buffer.concat(chunks).toString()) as NodeLog;
-    return report.id === id && report.clusterId === node.clusterId ? report : null;
+    return report.id === id && compareLabels(node, report) === 'same' ? report : null;
   } catch {
     return signal.aborted ? missingLog(id, 'silent') : null;
   }

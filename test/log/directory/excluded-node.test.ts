@@ -16,6 +16,7 @@ function start(disk: MemoryDisk): PeerRegistry {
   const registry = new PeerRegistry(
     {
       id: 1,
+      cluster: { clusterId: 'c' },
       memory,
       logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
       runtime: systemRuntime,

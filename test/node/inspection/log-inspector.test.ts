@@ -23,6 +23,7 @@ function rig(read: () => Promise<number>, entryBytes = 40): { inspector: LogInsp
       termAt: () => 1,
       sizeAt: () => entryBytes,
     },
+    cluster: { clusterId: 'c' },
     applier: { applied: 1 },
     cache: new EntryCache(5),
     machine: {},

@@ -3,11 +3,15 @@ import t from '../../support/tap.ts';
 import { checkList, clusterIdOf } from '../../../lib/node/peers/cluster-list.ts';
 import { resolveOptions, type ResolvedOptions } from '../../../lib/node/options/options.ts';
 import type { Identity } from '../../../lib/log/directory/identity.ts';
+import { checkStoredName } from '../../../lib/node/peers/cluster-name.ts';
+import type { Recovery } from '../../../lib/log/log-store.ts';
 import type { Member } from '../../../lib/core/types.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 
 const options = (cluster: string[], clusterName?: string): ResolvedOptions =>
   resolveOptions({ id: 1, cluster, clusterName, dataDir: 'd', machine: new StackMachine() });
+
+const EMPTY_LOG = { configs: [], damage: null, doubt: null, snapshot: null } as unknown as Recovery;
 
 const identityOf = (members: readonly Member[], clusterId: string): Identity => ({
   clusterId,
@@ -24,10 +28,11 @@ t.test('the same list may be written in another way', async (t) => {
   const old = [{ id: 1, peerAddress: 'A:1' }];
   const identity = identityOf(old, clusterIdOf({ clusterName: 'x', members: old }));
   t.not(identity.clusterId, clusterIdOf(options(['a:1'], 'x')));
-  checkList('d', identity, options(['a:1'], 'x'));
-  t.throws(() => checkList('d', identity, options(['a:1'], 'y')), {
+  checkList('d', identity, EMPTY_LOG, options(['a:1'], 'x'));
+  checkStoredName('d', identity, options(['a:1'], 'x'));
+  t.throws(() => checkStoredName('d', identity, options(['a:1'], 'y')), {
     code: 'WRONG_CLUSTER',
-    message: /same cluster list but another name/,
+    message: /the directory has another clusterName, but this node has the clusterName "y"/,
   });
 });
 
@@ -40,7 +45,7 @@ t.test('for a different list, the error shows both lists and the possible soluti
   const identity = identityOf(begun.members, clusterIdOf(begun));
   const refusal = (cluster: string[]): string => {
     try {
-      checkList('d', identity, options(cluster));
+      checkList('d', identity, EMPTY_LOG, options(cluster));
     } catch (error) {
       return (error as Error).message;
     }

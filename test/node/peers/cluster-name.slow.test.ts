@@ -2,7 +2,7 @@
 import path from 'node:path';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { mustHaveName } from '../../../lib/node/peers/cluster-list.ts';
+import { mustHaveName } from '../../../lib/node/peers/cluster-name.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -68,8 +68,30 @@ t.test('a directory keeps its list until the members change, and its name after 
   for (const clusterName of ['staging', undefined])
     await t.rejects(RaftNode.start({ ...options, cluster: [second], clusterName }), {
       ...WRONG,
-      message: /another name/,
+      message: /the directory has the clusterName "production"/,
     });
   await using moved = await RaftNode.start({ ...options, cluster: [second] });
   t.equal(await Client.local(moved).stack('pile').top(), 'oak');
+});
+
+t.test('a directory that has joined keeps its name and its cluster', async (t) => {
+  const base = testDir(t);
+  const [first, second] = (await addresses(2)) as [string, string];
+  const founder = { id: 1, cluster: [first], clusterName: 'production' };
+  const joining = { id: 2, cluster: [first, second], join: true, dataDir: path.join(base, 'joined') };
+  const production = await RaftNode.start({ ...founder, dataDir: path.join(base, 'first') });
+  await production.ready();
+  await (await RaftNode.start({ ...joining, clusterName: 'production' })).close();
+  await t.rejects(RaftNode.start({ ...joining, clusterName: 'staging' }), {
+    ...WRONG,
+    message: /has the clusterName "production", but this node has the clusterName "staging"/,
+  });
+  await production.close();
+
+  await using twin = await RaftNode.start({ ...founder, dataDir: path.join(base, 'twin') });
+  await twin.ready();
+  await using waiting = await RaftNode.start({ ...joining, clusterName: 'production' });
+  t.equal(waiting.clusterId, twin.clusterId);
+  await t.rejects(Client.local(twin).admin.add({ id: 2, address: second }), WRONG);
+  t.strictSame(twin.members().waiting, []);
 });

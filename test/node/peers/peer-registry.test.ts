@@ -77,6 +77,7 @@ function make(
   const registry = new PeerRegistry(
     {
       id: 1,
+      cluster: { clusterId: 'c', clusterIdentity: 'ours' },
       memory,
       logger,
       runtime,
@@ -114,6 +115,21 @@ t.test('only the first directory that was met under an id is accepted', async (t
   t.match(make(configOf([1, 2, 3]), 0, memory).registry.judge(hello(2, 'second')), {
     code: 'INCARNATION_CHANGED',
   });
+});
+
+t.test('a node of a cluster with equal settings is refused, whatever configuration it has', async (t) => {
+  const { registry, peers } = make(configOf([1, 2, 3]), 5);
+  for (const id of [2, 4])
+    t.match(registry.judge({ ...hello(id, 'twin', 9), clusterIdentity: 'theirs' }), {
+      code: 'WRONG_CLUSTER',
+    });
+  t.strictSame(peers(), [2, 3]);
+  t.equal(
+    registry.judge({ ...hello(2, 'two'), clusterIdentity: 'ours' }),
+    null,
+    'the twin has left no record',
+  );
+  t.equal(registry.judge(hello(3, 'three')), null, 'a member that lags knows no identity yet');
 });
 
 t.test('a member that has moved is tried at its new and its old address in turn', async (t) => {

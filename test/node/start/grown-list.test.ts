@@ -39,7 +39,10 @@ t.test('another list or name is refused, but a single node may take another port
   };
   await run('single', [a]);
   await run('single', [b]);
-  await t.rejects(run('single', [a], 'staging'), { code: 'WRONG_CLUSTER', message: /another name/ });
+  await t.rejects(run('single', [a], 'staging'), {
+    code: 'WRONG_CLUSTER',
+    message: /the directory has the clusterName "shop"/,
+  });
   await run('pair', [a, b]);
   const copy = { id: 1, clusterName: 'shop', dataDir: path.join(root, 'pair-0'), machine: builtInMachine() };
   await t.rejects(RaftNode.start({ ...copy, cluster: [a, c] }), {

@@ -135,9 +135,10 @@ t.test(
     const start = (name: string) =>
       RaftNode.start({ autopilot: true, voters: 1, dataDir: `${directory}/${name}`, logger });
     const [old, restored] = [await start('old'), await start('restored')];
-    const [port] = await freePorts(1);
+    const [port, silent] = await freePorts(2);
     let server = await startServer({ node: old, listen: { port: port! } });
-    const client = await Client.connect({ addresses: [server.address] });
+    // One address of two does not show that the client's cluster is gone.
+    const client = await Client.connect({ addresses: [server.address, `127.0.0.1:${silent!}`] });
     await client.counter('n').add();
     const working = client.queue('mail').work(() => undefined, { closeGraceMs: 0 });
     await server.close();

@@ -7,6 +7,8 @@ import { endFrame } from '../../../protocol/client/client-frame.ts';
 import { decodeKnownFields } from '../../../protocol/client/request-fields.ts';
 import { Kind, MAX_TOKEN_LENGTH, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { Client } from '../../../lib/index.ts';
+import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
@@ -92,4 +94,15 @@ t.test('a large request is not buffered before a login, but may follow one at on
   };
   await talk(command, /^-NOAUTH/);
   await talk(`PING\r\nAUTH ${token}\r\n${command}\r\n`, /\+OK\r\n:2\r\n$/);
+});
+
+t.test('a missing token is reported as such, also if other addresses are down', async (t) => {
+  const addresses = [port, ...(await freePorts(1))].map((one) => `127.0.0.1:${one}`);
+  const refusal = await until('a refusal within the timeout', () =>
+    Client.connect({ addresses, connectTimeoutMs: 500 }).then(
+      () => null,
+      (error: unknown) => (error as Error).message.includes('requires a login') && (error as Error),
+    ),
+  );
+  t.match(refusal, { code: 'UNAUTHENTICATED' });
 });

@@ -5,7 +5,7 @@ import { PeerFile } from '../../../../lib/log/directory/peer-file.ts';
 import { DirectLogStore } from '../../../../lib/log/engine/direct-log-store.ts';
 import type { LogEvents } from '../../../../lib/log/log-store.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../../../../lib/node/options/options.ts';
-import { checkCluster, clusterIdOf } from '../../../../lib/node/peers/cluster-list.ts';
+import { checkList, clusterIdOf } from '../../../../lib/node/peers/cluster-list.ts';
 import type { Introduce } from '../../../../lib/node/peers/introduce.ts';
 import type { ReplicaHost } from '../../../../lib/node/replicas/replica-host.ts';
 import type { ReplicaOptions } from '../../../../lib/node/replicas/replica-options.ts';
@@ -234,7 +234,7 @@ export class SimProcess {
         sizes: SIZES,
       });
     const log = openLog(DATA_PATH, logEvents);
-    if (!isNew) checkCluster(dataDir, directory.identity, log.recovery, resolved);
+    if (!isNew) checkList(dataDir, directory.identity, log.recovery, resolved);
     const { clusterId, incarnation, joined } = directory.identity;
     return {
       clusterId,
