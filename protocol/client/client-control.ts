@@ -40,6 +40,8 @@ export interface Welcome extends ClusterLabel {
   readonly version: number;
   /** The node's release of Cordwood, such as `0.14.0`. Absent: 0.13.0 at the latest. */
   readonly release?: string | undefined;
+  /** Set if the node states no identity, although its cluster may have one. Without either field, the cluster has none. */
+  readonly awaitsIdentity?: true | undefined;
   /** The ID of the cluster from whose data this one was restored or recovered, if the node was. */
   readonly restoredFrom?: string | undefined;
   readonly nodeId: number;
@@ -122,6 +124,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
   return {
     version: fields.integer('version', 255),
     ...decodeLabel(fields),
+    ...(fields.flag('awaitsIdentity') ? { awaitsIdentity: true } : {}),
     ...(fields.has('restoredFrom') ? { restoredFrom: fields.string('restoredFrom') } : {}),
     nodeId: fields.integer('nodeId'),
     leader: leaderOf(fields.fields('leader')),

@@ -79,9 +79,14 @@ export class HomeCluster {
     );
   }
 
-  /** A node that has lost its directory may state another ID, but it has neither an identity nor a leader. */
+  /** Whether a node belongs to a cluster that is certainly not this one. */
   #isRival(welcome: Welcome): boolean {
-    if (this.label === null || compareLabels(this.label, welcome) !== 'other') return false;
+    const { label } = this;
+    if (label === null || compareLabels(label, welcome) === 'same') return false;
+    // That includes this cluster's own disks from before its activation, which cannot be told from those of a twin.
+    if (compareLabels(label, welcome) === 'unknown')
+      return label.clusterIdentity !== undefined && welcome.awaitsIdentity !== true;
+    // A member that has lost its directory may state another ID, but it has neither an identity nor a leader.
     return welcome.clusterIdentity !== undefined || welcome.leader !== null || this.#isSuccessor(welcome);
   }
 

@@ -6,7 +6,8 @@ import { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer } from '../../../lib/built-in/server.ts';
-import { ORDER_LEVEL } from '../../../lib/machine/engine-levels.ts';
+import { IDENTITY_LEVEL, ORDER_LEVEL } from '../../../lib/machine/engine-levels.ts';
+import { engineFeature, MERGED, QUORUMS, supportedFeatures } from '../../../lib/machine/features.ts';
 import { openSystemEnvironment } from '../../../lib/node/start/system-environment.ts';
 import { silent } from '../../../lib/util/logger.ts';
 import { RELEASE_0_2 } from '../../sim/pairs/releases.ts';
@@ -16,6 +17,10 @@ import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 
 expectWarnings(t, 'CORDWOOD_WENT_BACK');
+
+const WITHOUT_IDENTITY = {
+  features: [...supportedFeatures(builtInMachine()), QUORUMS, MERGED, engineFeature(IDENTITY_LEVEL - 1)],
+};
 
 for (const hasOldSession of [true, false])
   t.test(
@@ -45,8 +50,8 @@ for (const hasOldSession of [true, false])
         t.teardown(() => client.close());
         await (hasOldSession ? client : Client.local(node)).stack('s').push('old');
       });
-      fs.cpSync(dataDir, `${dataDir}-older`, { recursive: true });
-      await serve({}, async () => {
+      for (const copy of ['older', 'oldest']) fs.cpSync(dataDir, `${dataDir}-${copy}`, { recursive: true });
+      await serve(WITHOUT_IDENTITY, async () => {
         await activate();
         for (let i = 0; i < 5; i++) await client.stack('s').push('lost');
       });
@@ -59,6 +64,12 @@ for (const hasOldSession of [true, false])
       await serve({}, async () => {
         await activate();
         t.strictSame(await Promise.all([client.stack('s').push('a'), client.stack('s').push('b')]), [3, 4]);
+        await until('the identity', () => client.clusterLabel?.clusterIdentity);
       });
+      fs.rmSync(dataDir, { recursive: true });
+      fs.renameSync(`${dataDir}-oldest`, dataDir);
+      await serve(old, () =>
+        t.rejects(client.stack('s').push('c'), { code: 'WRONG_CLUSTER' }, 'the volume has no identity'),
+      );
     },
   );

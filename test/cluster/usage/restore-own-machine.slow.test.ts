@@ -82,7 +82,7 @@ t.test('features stay active in a cluster made from a backup, and revisions cont
     'release-2',
     'quorums',
     'merged-data',
-    'engine-level:8',
+    'engine-level:9',
   ]);
   t.ok((await again.send<number>([NoteOp.put, 'b', 'text', 1e9])) > before);
   await again.close();

@@ -97,7 +97,7 @@ for (const [change, before, after] of [
   });
 
   t.test(`after activation, a replay with a ${change} wording has the deposit`, async (t) => {
-    const cluster = await clusterAt(FIXED_FAILURE_LEVEL, before);
+    const cluster = await clusterAt(ENGINE_LEVEL, before);
     await depositAtLimit(cluster);
     crashAll(cluster);
     await cluster.start(after, ...cluster.simulation.nodes);

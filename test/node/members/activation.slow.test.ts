@@ -83,7 +83,7 @@ t.test('the first command for a new part activates it once all nodes support it'
       'level:4',
       'quorums',
       'merged-data',
-      'engine-level:8',
+      'engine-level:9',
       'timers',
       'notes',
     ]);
@@ -133,7 +133,7 @@ t.test('all features of a machine that does not assign them to commands are acti
     Object.assign(new StackMachine(), { features: ['counted'], featureOf: undefined });
   const node = await cluster.startNode(1);
   await until('the activation', () => node.state.features.includes('counted'));
-  t.strictSame(node.state.features, ['quorums', 'merged-data', 'engine-level:8', 'revisions', 'counted']);
+  t.strictSame(node.members().features, ['quorums', 'merged-data', 'engine-level:9', 'revisions', 'counted']);
   await command(cluster, StackOp.push, 's', 1);
   t.equal(node.state.revision, 1);
 });
@@ -146,7 +146,7 @@ const ALL = [
   'level:4',
   'quorums',
   'merged-data',
-  'engine-level:8',
+  'engine-level:9',
 ];
 const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ code }) => code);
 

@@ -435,11 +435,11 @@ t.test('a replica never takes the directory of another cluster, and a copy can b
   await refused({ clusterName: 'production' }, /the directory has no clusterName/);
   await replicas.start({ clusterName: 'production', formerClusterName: '' });
   const staging = { ...two, clusterName: 'staging' };
-  await refused(staging, /"production", but this replica has the clusterName "staging"/);
+  await refused(staging, /"production", but this node has the clusterName "staging"/);
   await replicas.stopAll();
   await refused(staging, /"production"/);
   await refused({ cluster: undefined, voters: 1, clusterName: 'staging' }, /"production"/);
-  await refused(two!, /this replica has no clusterName/);
+  await refused(two!, /this node has no clusterName/);
 
   const copy = new Replicas(t, staging);
   cpSync(replicas.dataDir, copy.dataDir, { recursive: true });
@@ -457,10 +457,11 @@ t.test('a replica never takes the directory of another cluster, and a copy can b
   await replicas.start({ clusterName: 'renamed', formerClusterName: '' });
   await replicas.stopAll();
 
-  // Without its notes, the copy has the name that it was created with.
+  // Without its notes, the copy has the name that its directory has recorded.
   rmSync(path.join(copy.dataDir, 'places'), { recursive: true });
+  await t.rejects(copy.start({ clusterName: '' }), { code: 'WRONG_CLUSTER', message: /"staging"/ });
   t.equal(
-    await Client.local(await copy.start({ formerClusterName: '' }), { timeoutMs: 30_000 })
+    await Client.local(await copy.start(), { timeoutMs: 30_000 })
       .stack('orders')
       .top(),
     'real',
@@ -471,7 +472,7 @@ t.test('a replica never takes the directory of another cluster, and a copy can b
   await refused(staging, /"renamed"/);
   await replicas.stopAll();
   await replicas.start({ clusterName: 'final', formerClusterName: 'renamed' });
-  await refused({}, /"final", but this replica has no clusterName.*formerClusterName/);
+  await refused({}, /"final", but this node has no clusterName.*formerClusterName/);
 });
 
 t.test('the name that a cluster has given up does not open its directory', async (t) => {
