@@ -16,7 +16,7 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
     voters,
     outgoing: [],
     copies: 2,
-    features: ['revisions', 'release-2', 'level:4', 'quorums', 'merged-data', 'engine-level:9'],
+    features: ['revisions', 'release-2', 'level:4', 'quorums', 'merged-data', 'engine-level:9', /^identity:/],
   });
   t.match(plan.steps.join(), /a write needs 2 copies, an election 4 of 5 votes/);
   t.match((await client.admin.members()).quorum, { copies: 2, votes: 4, answers: 2, mayFail: 1 });
