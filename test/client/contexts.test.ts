@@ -104,7 +104,8 @@ t.test('each kind of callback runs in the context of its registration, or in non
       let attempts = 0;
       await client.transaction(async (tx) => {
         await tx.map('contended').get('key');
-        if (++attempts === 1) await asOther(() => client.map('contended').put('key', 1));
+        if (++attempts === 1)
+          await asOther(() => client.map('contended').put('key', 1, { independent: true }));
         else callback();
         tx.map('contended').put('key', 2);
       });

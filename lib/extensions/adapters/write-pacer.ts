@@ -1,3 +1,4 @@
+import { unwatched } from '../../client/calls/command-watch.ts';
 import type { Client } from '../../client/index.ts';
 import { Fifo } from '../../util/fifo.ts';
 import { systemRuntime } from '../../util/runtime.ts';
@@ -28,7 +29,7 @@ export class WritePacer {
   /** Starts a write immediately, unless many are running. */
   run<T>(write: () => Promise<T>): Promise<T> {
     if (this.#waiting.length === 0 && this.#running < WRITES_PER_TURN) return this.#start(write);
-    if (this.#waiting.length === 0) systemRuntime.defer(this.#startWaiting);
+    if (this.#waiting.length === 0) unwatched(() => systemRuntime.defer(this.#startWaiting));
     const result = new Promise<T>((resolve) => this.#waiting.push(() => resolve(this.#start(write))));
     this.#client.includeInDrain(result);
     return result;

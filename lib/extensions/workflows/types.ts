@@ -52,6 +52,8 @@ export interface RunCallOptions {
 export interface RunCommandOptions extends RunCallOptions {
   /** A retry with this key has no further effect. */
   readonly idempotencyKey?: string | undefined;
+  /** Allows the call inside the function of a transaction, where it runs once for each attempt. */
+  readonly independent?: boolean | undefined;
 }
 
 /** Options of `workflow.send`. */

@@ -10,7 +10,7 @@ import { shareOneNode } from '../namespaces/support/tenants.ts';
 /** Reads two keys that are always equal, and changes both in between, once. */
 async function readPair(client: Client, other: Client): Promise<{ seen: unknown[][]; result: unknown[] }> {
   const setBoth = (value: number) =>
-    other.map('pair').transact({ changes: ['a', 'b'].map((key) => ({ key, value })) });
+    other.map('pair').transact({ changes: ['a', 'b'].map((key) => ({ key, value })) }, { independent: true });
   await setBoth(0);
   const seen: unknown[][] = [];
   const result = await client.transaction(async (tx) => {
@@ -66,11 +66,11 @@ t.test('at a node without views, nothing inconsistent reaches the caller', async
   const task = await client.transaction(async (tx) => {
     await tx.stack('tasks').size();
     if (runs++ > 0) return tx.stack('tasks').pop();
-    await client.stack('tasks').pop();
+    await client.stack('tasks').pop({ independent: true });
     return tx
       .stack('tasks')
       .pop()
-      .finally(() => client.stack('tasks').push('second'));
+      .finally(() => client.stack('tasks').push('second', { independent: true }));
   });
   t.strictSame([task, await client.stack('tasks').size()], ['second', 0]);
 });

@@ -90,8 +90,8 @@ t.test('a list conflicts with the changes in the range that it has passed, and w
       for await (const entry of tx.map('passed').list(prefix, options)) keys.push(entry.key);
       changed = random.pick([key(), key(), keys[0], keys.at(-1), keys[31], options.after]) ?? key();
       if (model.has(changed) && random.below(2) === 0 && model.delete(changed))
-        await client.map('passed').delete(changed);
-      else await client.map('passed').put(changed, model.set(changed, seed).size);
+        await client.map('passed').delete(changed, { independent: true });
+      else await client.map('passed').put(changed, model.set(changed, seed).size, { independent: true });
       tx.counter('passed').add();
     };
     const hasConflict = await client.transaction(work, { maxAttempts: 1 }).then(

@@ -10,9 +10,6 @@ import type { MachinePart } from '../../../lib/machine/combined/combine.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { PartRun } from '../../machine/support/part-run.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
-import { expectWarnings } from '../../support/expect-warnings.ts';
-
-expectWarnings(t, 'CORDWOOD_WRITE_IN_TRANSACTION');
 
 function start(): PartRun<MachinePart> {
   const machine = builtInMachine();

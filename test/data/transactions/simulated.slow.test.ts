@@ -25,7 +25,7 @@ t.test('a transaction with a key that meets a conflict commits, as on a real nod
         async (tx) => {
           const isFirst = ++attempts === first;
           const stock = (await tx.map<number>('stock').get('apple')) ?? 0;
-          if (isFirst) await client.map('stock').put('apple', stock + 1);
+          if (isFirst) await client.map('stock').put('apple', stock + 1, { independent: true });
           tx.map('orders').put(idempotencyKey, stock);
         },
         { idempotencyKey },

@@ -172,10 +172,10 @@ t.test('a transaction inside another happens at most once', async (t) => {
     Promise.all([name, `${name} orders`].map((one) => client.counter(one).get()));
   await t.rejects(client.transaction(nest('plain')), {
     code: 'UNSUPPORTED',
-    outcome: 'unknown',
+    outcome: 'not_applied',
     message: /Pass tx/,
   });
-  t.strictSame(await counts('plain'), [10, 0]);
+  t.strictSame(await counts('plain'), [0, 0]);
   await client.transaction(nest('with key', 'inner'));
   t.strictSame(await counts('with key'), [10, 1]);
   let keys = 0;
@@ -205,19 +205,15 @@ t.test('an independent transaction is committed in each attempt of the one aroun
   );
 });
 
-t.test(
-  'a write through a client is reported, and not repeated for long if it causes the conflicts',
-  async (t) => {
-    const work = async (tx: Transaction): Promise<void> => {
-      const left = (await tx.map<number>('direct').get('apple')) ?? 0;
-      await other.map('direct').put('apple', left + 1);
-      tx.map('direct').put('order', 1);
-    };
-    await t.rejects(client.transaction(work), { code: 'CONFLICT', message: /writes through a client/ });
-    t.equal(await client.map('direct').get('apple'), 11);
-    t.match(warnings.splice(0), [/each attempt repeats that write/]);
-  },
-);
+t.test('a write through another client is not repeated for long if it causes the conflicts', async (t) => {
+  const work = async (tx: Transaction): Promise<void> => {
+    const left = (await tx.map<number>('direct').get('apple')) ?? 0;
+    await other.map('direct').put('apple', left + 1);
+    tx.map('direct').put('order', 1);
+  };
+  await t.rejects(client.transaction(work), { code: 'CONFLICT', message: /writes through a client/ });
+  t.equal(await client.map('direct').get('apple'), 10);
+});
 
 t.test('an option is obeyed or refused', async (t) => {
   const revision = await client.map('options').put('a', 1);

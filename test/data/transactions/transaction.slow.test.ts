@@ -1,5 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
+import { unwatched } from '../../../lib/client/calls/command-watch.ts';
 import { Client, type Transaction } from '../../../lib/client/index.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { until } from '../../support/until.ts';
@@ -30,7 +31,7 @@ async function attemptsWith(
   let attempts = 0;
   await client.transaction(async (tx) => {
     await read(tx);
-    if (attempts++ === 0) await change();
+    if (attempts++ === 0) await unwatched(change);
     tx.counter('attempts').add();
   });
   return attempts;
@@ -250,7 +251,7 @@ t.test('past a limit, the error is clear and nothing has changed', async (t) => 
         tx
           .counter('rival')
           .get()
-          .then(() => client.counter('rival').add()),
+          .then(() => client.counter('rival').add(1, { independent: true })),
       'CONFLICT',
       { maxAttempts: 3 },
     ],

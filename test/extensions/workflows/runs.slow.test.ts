@@ -456,8 +456,10 @@ t.test("the reads of a workflow leave the snapshots of the program's own transac
   const seen = await own.transaction(async (tx) => {
     attempts++;
     const first = await tx.map('views').get('a');
-    await client.map('views').transact({ changes: ['a', 'b'].map((key) => ({ key, value: attempts })) });
-    if (attempts === 1) await flow.send('v', 'event');
+    await client
+      .map('views')
+      .transact({ changes: ['a', 'b'].map((key) => ({ key, value: attempts })) }, { independent: true });
+    if (attempts === 1) await flow.send('v', 'event', undefined, { independent: true });
     return [first, await tx.map('views').get('b')];
   });
   t.strictSame([attempts, seen], [1, [undefined, undefined]]);

@@ -60,7 +60,7 @@ for (const [kind, wrap] of Object.entries(WRAPPERS)) {
       await client.transaction(
         async (tx) => {
           const stock = await tx.map<number>('stock').get('apple');
-          if (attempts++ === 0) await client.map('stock').put('apple', 5);
+          if (attempts++ === 0) await client.map('stock').put('apple', 5, { independent: true });
           tx.queue('mail').push(stock);
         },
         { idempotencyKey: 'order' },

@@ -1,4 +1,5 @@
 import { CordwoodError, messageOf } from '../../../../protocol/errors.ts';
+import { unwatched } from '../../../client/calls/command-watch.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { badOption, MAX_TIMER_MS, type Rule, wholeNumber } from '../../../util/check-options.ts';
@@ -286,7 +287,7 @@ export class LocalCounts {
     if (this.#batch !== undefined || this.#due.size === 0 || this.#isClosed) return;
     const isEarly = (this.#isUrgent || this.#due.size >= MAX_BATCH_KEYS) && this.#backoffMs === 0;
     if (this.#cancelTimer !== undefined && !isEarly) return;
-    this.#batch = this.#sendBatch().then((succeeded) => {
+    this.#batch = unwatched(() => this.#sendBatch()).then((succeeded) => {
       this.#batch = undefined;
       this.#backoffMs = succeeded ? 0 : Math.min(2 * (this.#backoffMs || this.#syncMs), MAX_BACKOFF_MS);
       if (succeeded) this.#sendIfDue();

@@ -48,12 +48,6 @@ export class RunningKeys {
 /** One transaction's use of its key. */
 export class KeyUse {
   readonly end: () => unknown;
-  /**
-   * Whether another transaction with this key committed during the attempt, and could be either nested in it
-   * or a retry that overtook it. Comparing sources cannot tell behind a helper such as `(tx) => work(tx)`;
-   * only an attempt that `SideEffects` watches can.
-   */
-  isInDoubt = false;
   readonly #user: KeyUser;
   readonly #outer: KeyUse | undefined;
   #watch: object | undefined;
@@ -65,10 +59,10 @@ export class KeyUse {
     this.end = end;
   }
 
-  /** Resets the flags, because an inner transaction would run again in this attempt. */
-  beginAttempt(watch: object | undefined): void {
+  /** Resets the flag, because an inner transaction would run again in this attempt. */
+  beginAttempt(watch: object): void {
     this.#watch = watch;
-    this.#isTaken = this.isInDoubt = false;
+    this.#isTaken = false;
   }
 
   committed(): void {
@@ -80,7 +74,6 @@ export class KeyUse {
       !(hasFingerprint && outer.#user.hasFingerprint) &&
       sourceHashOf(work) !== sourceHashOf(outer.#user.work);
     if (isOther || (around !== undefined && around === outer.#watch)) outer.#isTaken = true;
-    else outer.isInDoubt = outer.#watch === undefined;
   }
 
   /** @throws CordwoodError `KEY_REUSED` if another transaction was committed with the key during this attempt */

@@ -1,143 +1,196 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { CordwoodError } from '../../../../protocol/errors.ts';
+import type { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { commandWatch, type CommandWatcher } from '../../../client/calls/command-watch.ts';
-import { warnOnce } from '../../../util/warn-once.ts';
+import {
+  commandWatch,
+  type CommandWatcher,
+  type WatchedCaller,
+  type WatchedWrite,
+} from '../../../client/calls/command-watch.ts';
 import type { Step } from './steps.ts';
+import { nestedTransaction, nestedWithNewKey, writeInFunction } from './write-refusals.ts';
 
 /** Enough of a command to see its name and key, and how many commands of one attempt are kept. */
 const HEAD_BYTES = 1024;
 const MAX_HEADS = 100;
+const MAX_ANSWERED_KEYS = 10_000;
 /** A transaction gives up when it has caused its own conflict this often. */
 const MAX_OWN_CONFLICTS = 10;
-const USE_TX = 'Make the change through tx, give it an idempotencyKey, or make it after the transaction';
 
 const current = new AsyncLocalStorage<SideEffects | undefined>();
-let watched = 0;
+let running = 0;
 
-/**
- * What the function of a transaction does besides using `tx`, and would do again in each attempt.
- *
- * It is watched only from the second attempt on, because a first attempt repeats nothing.
- */
-export class SideEffects {
+/** What the attempts of one transaction share. */
+export class RepeatedEffects {
+  /** The client of the transaction: see `PinningCalls.identity`. */
+  readonly client: object;
+  /** The function that has started the transaction, if that is a transaction's. */
+  readonly outer: SideEffects | undefined;
   /** Why the transaction must fail, even if its function catches this; null if it need not. */
   fault: CordwoodError | null = null;
-  /** The uses of idempotency keys by its client during the last attempt, by their numbers in `RunningKeys`. */
-  lastKeys: readonly [from: number, to: number] = [0, 0];
-  readonly #owner: object;
-  /** Whether an earlier attempt may have committed a transaction of its own, and whether this one may have. */
-  #hadNested: boolean;
-  #hasNested = false;
-  /** The beginnings of the commands that this attempt has sent. */
-  #heads: Buffer[] = [];
-  #hasSafeNested = false;
-  /** Whether the program knows that it writes in each attempt, and needs no warning. */
-  #isDeclared = false;
-  #writingAttempts = 0;
-  #ownConflicts = 0;
-  #isWatched = false;
+  /** The idempotency keys of the function's commands that have their results. A repeat has no effect, and so needs no order. */
+  answeredKeys: Set<string> | undefined;
+  ownConflicts = 0;
 
-  /** `owner` stands for the client. */
-  constructor(owner: object, hadNested: boolean) {
-    this.#owner = owner;
-    this.#hadNested = hadNested;
-  }
-
-  /** Returns the side effects of the `owner`'s transaction in whose function the caller is running, if any. */
-  static around(owner: object): SideEffects | undefined {
-    const effects = watched === 0 ? undefined : current.getStore();
-    return effects !== undefined && effects.#isWatched && effects.#owner === owner ? effects : undefined;
-  }
-
-  /** Whether the last attempt has sent commands. */
-  get hasWritten(): boolean {
-    return this.#heads.length > 0 || this.#hasSafeNested;
+  constructor(client: object, outer: SideEffects | undefined) {
+    this.client = client;
+    this.outer = outer;
   }
 
   /** Whether further attempts would only do more harm. */
   get isHopeless(): boolean {
-    return this.#ownConflicts >= MAX_OWN_CONFLICTS;
+    return this.ownConflicts >= MAX_OWN_CONFLICTS;
   }
 
   /** A sentence for the error of the transaction; null if there is nothing to say. */
   get advice(): string | null {
-    if (this.#writingAttempts === 0) return null;
-    return `The transaction function writes through a client, and those writes were repeated in each attempt. ${USE_TX}`;
+    if (this.ownConflicts === 0) return null;
+    return 'The transaction function writes through a client to the data that it reads. Make that change through tx';
+  }
+}
+
+/** A hold that the leader has during an attempt. */
+export interface Hold {
+  /** What the previous attempt has read. */
+  readonly steps: readonly Step[];
+  giveUp(): void;
+}
+
+/**
+ * What one run of a transaction's function does besides using `tx`. A write through the transaction's own client is refused unless
+ * it is safe to repeat. Other clients may belong to other clusters, so their writes are external effects like any other.
+ *
+ * No call of the function may wait for the writes that the leader holds back for it. Reads skip them, and so do the writes that need
+ * no order. Any other write ends the hold.
+ */
+export class SideEffects implements WatchedCaller {
+  /** The uses of idempotency keys by its client during the previous attempt, by their numbers in `RunningKeys`. */
+  readonly lastKeys: readonly [from: number, to: number];
+  readonly #shared: RepeatedEffects;
+  #hold: Hold | null;
+  /** The beginnings of the commands that the function has sent. */
+  #heads: Buffer[] | undefined;
+  /** Whether the function has made a write that would end a hold. */
+  #endsHolds = false;
+  #isRunning = false;
+
+  constructor(shared: RepeatedEffects, hold: Hold | null, lastKeys: SideEffects['lastKeys']) {
+    this.#shared = shared;
+    this.#hold = hold;
+    this.lastKeys = lastKeys;
   }
 
-  /** Runs an attempt. Call `unwatch` when it has ended. */
+  /** Returns the innermost function that the caller is part of. A callback that has outlived a function is no part of it. */
+  static around(): SideEffects | undefined {
+    return running === 0 ? undefined : SideEffects.#firstRunning(current.getStore());
+  }
+
+  static #firstRunning(effects: SideEffects | undefined): SideEffects | undefined {
+    while (effects !== undefined && !effects.#isRunning) effects = effects.#shared.outer;
+    return effects;
+  }
+
+  static readonly #watcher: CommandWatcher = {
+    caller: () => SideEffects.around(),
+    outside: (run) => current.run(undefined, run),
+  };
+
+  get #outer(): SideEffects | undefined {
+    return SideEffects.#firstRunning(this.#shared.outer);
+  }
+
+  /** Returns the innermost function, from this one on, that belongs to a transaction of `client`. */
+  of(client: object): SideEffects | undefined {
+    return this.#shared.client === client ? this : this.#outer?.of(client);
+  }
+
+  get isHolding(): boolean {
+    return this.#hold !== null || this.#outer?.isHolding === true;
+  }
+
+  /** Runs the function. Call `unwatch` when it has ended. */
   watch(work: () => unknown): unknown {
-    this.#hadNested ||= this.#hasNested;
-    this.#heads = [];
-    this.#hasSafeNested = false;
-    this.#isWatched = true;
-    watched++;
+    this.#isRunning = true;
+    running++;
     commandWatch.watcher = SideEffects.#watcher;
     return current.run(this, work);
   }
 
   unwatch(): void {
-    if (!this.#isWatched) return;
-    this.#isWatched = false;
-    if (--watched === 0) commandWatch.watcher = null;
+    if (!this.#isRunning) return;
+    this.#isRunning = false;
+    if (--running === 0) commandWatch.watcher = null;
+  }
+
+  admit(write: WatchedWrite): 'inOrder' | 'overtaking' | CordwoodError {
+    const { client, command, idempotencyKey } = write;
+    const own = this.of(client);
+    if (own !== undefined && idempotencyKey === undefined && !write.isRepeatable)
+      return (own.#shared.fault ??= writeInFunction(command));
+    if (command.length === 0) return 'inOrder';
+    const isRepeat =
+      idempotencyKey !== undefined &&
+      own !== undefined &&
+      own.#shared.answeredKeys?.has(idempotencyKey) === true;
+    const needsOrder = !isRepeat && !write.isIndependent;
+    // In the next attempt, a write with a key is a repeat.
+    this.#noteWrite(Buffer.from(command.subarray(0, HEAD_BYTES)), needsOrder, idempotencyKey !== undefined);
+    return this.isHolding ? 'overtaking' : 'inOrder';
+  }
+
+  #noteWrite(head: Buffer, needsOrder: boolean, hasKey: boolean): void {
+    const heads = (this.#heads ??= []);
+    if (heads.length < MAX_HEADS) heads.push(head);
+    this.#endsHolds ||= needsOrder && !hasKey;
+    if (this.#hold !== null && (needsOrder || mentions([head], this.#hold.steps))) this.#giveUpHold();
+    const outer = this.#outer;
+    if (outer !== undefined) outer.#noteWrite(head, needsOrder, hasKey);
+  }
+
+  noteAnswered(client: object, idempotencyKey: string): void {
+    for (let own = this.of(client); own !== undefined; own = own.#outer?.of(client)) {
+      const keys = (own.#shared.answeredKeys ??= new Set());
+      if (keys.size < MAX_ANSWERED_KEYS) keys.add(idempotencyKey);
+    }
+  }
+
+  endHolds(): void {
+    this.#endsHolds = true;
+    this.#giveUpHold();
+    this.#outer?.endHolds();
+  }
+
+  #giveUpHold(): void {
+    this.#hold?.giveUp();
+    this.#hold = null;
+  }
+
+  /** False if the function would end the next hold as well. */
+  get suitsHold(): boolean {
+    return !this.#endsHolds;
   }
 
   /**
-   * Called before a transaction within this one sends changes without an idempotency key.
+   * Refuses a transaction with changes inside this one.
    *
-   * @throws CordwoodError `UNSUPPORTED` if that may be the second time
+   * @param hasNewKey whether it has an idempotency key, but had another in the previous attempt
+   * @throws CordwoodError `UNSUPPORTED` always
    */
-  admitNested(): void {
-    this.#hasNested = true;
-    if (this.#hadNested) this.#refuseNested('');
+  refuseNested(hasNewKey: boolean): never {
+    throw (this.#shared.fault ??= hasNewKey ? nestedWithNewKey() : nestedTransaction());
   }
 
-  /** Like `admitNested`, for one with a key. `isNew`: whether it had another in the last attempt, so that the key is no protection. */
-  admitKeyed(isNew: boolean): void {
-    this.#hasSafeNested = true;
-    if (isNew) this.#refuseNested(', and with a different idempotencyKey than in the previous attempt');
+  /** Called with the condition at which the attempt has failed. */
+  conflicted(stale: Step): void {
+    if (mentions(this.#heads, [stale])) this.#shared.ownConflicts++;
   }
+}
 
-  /** Like `admitNested`, for one that the program has declared safe to repeat. */
-  admitIndependent(): void {
-    this.#hasSafeNested = this.#isDeclared = true;
-  }
-
-  #refuseNested(detail: string): never {
-    throw (this.fault ??= new CordwoodError(
-      'UNSUPPORTED',
-      `client.transaction was called inside a transaction that had to run again${detail}. The ` +
-        'outer transaction has changed nothing, but the inner one may have been committed once, ' +
-        'in an earlier attempt. Pass tx to the inner function instead, or set independent: true ' +
-        'on the inner transaction if it is safe to repeat',
-      { outcome: 'unknown' },
-    ));
-  }
-
-  /** Called with the condition at which an attempt has failed. */
-  conflicted({ fields: { name, key } }: Step): void {
+/** Whether one of the commands names the subject of one of the steps. */
+function mentions(heads: readonly Buffer[] | undefined, steps: readonly Step[]): boolean {
+  if (heads === undefined) return false;
+  return steps.some(({ fields: { name, key } }) => {
     const subject = Buffer.concat([name, key].filter((text) => typeof text === 'string').map(encodeValue));
-    if (this.#heads.some((head) => head.includes(subject))) this.#ownConflicts++;
-  }
-
-  static readonly #watcher: CommandWatcher = {
-    listener: () => {
-      const effects = current.getStore();
-      return effects !== undefined && effects.#isWatched ? effects.#onCommand : undefined;
-    },
-    outside: (run) => current.run(undefined, run),
-  };
-
-  readonly #onCommand = (bytes: Uint8Array, start: number, end: number): void => {
-    if (this.#heads.length === MAX_HEADS) return;
-    if (this.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1) return;
-    this.#writingAttempts++;
-    if (this.#isDeclared) return;
-    warnOnce(
-      'CORDWOOD_WRITE_IN_TRANSACTION',
-      'a transaction is being retried, and its function writes through a client ' +
-        `instead of tx, so each attempt repeats that write. ${USE_TX}`,
-    );
-  };
+    return heads.some((head) => head.includes(subject));
+  });
 }

@@ -1,4 +1,5 @@
 import { CordwoodError, type ErrorCode } from '../../../../protocol/errors.ts';
+import { unwatched, watchedCaller } from '../../../client/calls/command-watch.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { systemRuntime } from '../../../util/runtime.ts';
 import { BATCHED_NAMES } from '../state/calls.ts';
@@ -60,7 +61,9 @@ export class Batcher {
   /** Only calls with the same object of `options` share a batch. */
   send(name: string, queue: string, inputs: readonly unknown[], options: CallOptions): Promise<unknown> {
     const size = sizeOf(inputs);
-    const isBatched = this.#underWay > 0 && BATCHED.has(name) && size <= MAX_CALL_SIZE;
+    // A call from the function of a transaction may be refused, and must not take others with it.
+    const isBatched =
+      this.#underWay > 0 && BATCHED.has(name) && size <= MAX_CALL_SIZE && watchedCaller() === undefined;
     const open = this.#open;
     if (!isBatched || open?.options !== options || open.queue !== queue || open.calls.length >= MAX_CALLS)
       this.flush();
@@ -81,7 +84,7 @@ export class Batcher {
   readonly flush = (): void => {
     const open = this.#open;
     this.#open = null;
-    if (open !== null) this.#sendBatch(open);
+    if (open !== null) unwatched(() => this.#sendBatch(open));
   };
 
   #sendBatch(batch: Batch): void {

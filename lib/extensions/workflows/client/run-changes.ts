@@ -92,13 +92,13 @@ async function removeEnded(
   const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1, { signal, timeoutMs })).entries;
   if (found === undefined || found.value.state === 'running' || found.value.isLost === true) return;
   if (found.value.state === 'failed' && found.value.isCancelling === true) return;
-  await removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)).catch(
-    (error: unknown) => {
-      if (!hasCode(error, 'CONFLICT')) throw error;
-      // A worker or another caller has changed the run meanwhile.
-      return removeEnded(store, id, { signal, timeoutMs });
-    },
-  );
+  await removeRun(store, id, { signal, timeoutMs, independent: true }, (edit) =>
+    edit.requireHead(found.revision),
+  ).catch((error: unknown) => {
+    if (!hasCode(error, 'CONFLICT')) throw error;
+    // A worker or another caller has changed the run meanwhile.
+    return removeEnded(store, id, { signal, timeoutMs });
+  });
 }
 
 /**
@@ -132,7 +132,9 @@ export function sendEvent(
   return store.edit(
     id,
     (edit) => edit.send(message, idempotencyKey, store),
-    call.fingerprint === undefined ? call : { ...call, idempotencyKey },
+    call.fingerprint === undefined
+      ? { ...call, independent: idempotencyKey !== undefined || call.independent }
+      : { ...call, idempotencyKey },
   );
 }
 

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { badArgument, CordwoodError, messageOf } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { unwatched } from '../../../client/calls/command-watch.ts';
 import { LinkedSignal, TIME_UP } from '../../../client/calls/linked-signal.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
@@ -54,7 +55,7 @@ import { captureValue } from '../../../util/capture-value.ts';
 import { checkArguments } from '../../../client/calls/check-arguments.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
-const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
+const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText, independent: flag };
 const SEND_RULES: Rules<RunSendOptions> = { ...COMMAND_RULES, untilReceived: flag };
 const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES, reuseId: flag };
 const RETRY_RULES: Rules<RunRetryOptions> = {
@@ -128,7 +129,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     checkArguments('workflow.tryStart', arguments, 1);
     checkOptions(options, START_CALL_RULES);
     checkStart(options);
-    const { signal, timeoutMs, idempotencyKey } = options;
+    const { signal, timeoutMs, idempotencyKey, independent } = options;
     return this.#checked(this.definition.schema, input, (checked) => {
       const fingerprint = idempotencyKey === undefined ? undefined : [this.name, options.id, checked];
       return startRun(
@@ -142,7 +143,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
           version: this.definition.startVersion,
           isChecked: this.definition.schema && true,
         },
-        { signal, timeoutMs, idempotencyKey, fingerprint },
+        { signal, timeoutMs, idempotencyKey, fingerprint, independent },
       );
     });
   }
@@ -388,7 +389,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   async work(options: WorkflowWorkOptions = {}): Promise<void> {
     checkArguments('workflow.work', arguments, 0);
     this.#requireCode('work');
-    await workOnRuns(this.#store, this.definition, this.#transact, options);
+    await unwatched(() => workOnRuns(this.#store, this.definition, this.#transact, options));
   }
 
   /** Waits for a run, with the caller's signal and time limit. */
