@@ -6,7 +6,10 @@ import t from '../support/tap.ts';
 import { builtInMachine, Client } from '../../lib/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
+import { isPoll } from '../../protocol/client/client-codec.ts';
+import { until } from '../support/until.ts';
 import { AuthFile } from './access/support/auth-file.ts';
+import { RespClient } from './resp/support/resp-client.ts';
 
 t.test('LPOP and /sPop of an empty stack write no entries', async (t) => {
   const cluster = await NodeCluster.start(t, 1);
@@ -37,6 +40,42 @@ t.test('LPOP and /sPop of an empty stack write no entries', async (t) => {
   await client.stack('list').create();
   await polls.LPOP();
   t.equal(await client.stack('list').exists(), false, 'LPOP still deletes an empty list');
+});
+
+t.test('a Redis poller delays no other connection', async (t) => {
+  const cluster = await NodeCluster.start(t, 1);
+  const node = await cluster.settled();
+  const server = await startServer({ node, listen: { port: 0 } });
+  t.teardown(() => server.close());
+  const submit = node.submit.bind(node);
+  let stuck: (() => void)[] | null = null;
+  t.intercept(node, 'submit', {
+    value: (...[bytes, start, end, sink]: Parameters<typeof submit>) => {
+      if (stuck === null || !isPoll(bytes, start)) return submit(bytes, start, end, sink);
+      const frames = Buffer.from(bytes.subarray(start, end));
+      return void stuck.push(() => submit(frames, 0, frames.length, sink));
+    },
+  });
+  for (const count of [1, 2]) {
+    const open = (): ((line: string) => Promise<unknown>) => {
+      const resp = new RespClient(server.port);
+      t.teardown(() => resp.socket.destroy());
+      return async (line) => {
+        resp.socket.write(`${line}\r\n`.repeat(count));
+        await until('the replies', () => resp.text.split('\r\n').length > count);
+        return [resp.text, (resp.text = '')][0];
+      };
+    };
+    const [poller, writer] = [open(), open()];
+    for (let i = 0; i < 2; i++) await poller('LPOP empty');
+    const polls: (() => void)[] = (stuck = []);
+    const polled = poller('LPOP empty');
+    await until('a poll is under way', () => polls.length > 0);
+    t.match(await writer(`LPUSH list${count} a`), /^:1/, `${count} at once`);
+    stuck = null;
+    for (const send of polls) send();
+    t.equal(await polled, '$-1\r\n'.repeat(count));
+  }
 });
 
 t.test('under a rate, polls write no entries and get each value once', async (t) => {

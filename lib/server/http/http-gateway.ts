@@ -43,7 +43,7 @@ export class HttpGateway {
     page: ReadonlyMap<string, PageFile>,
   ) {
     const { node, log, options } = server;
-    const clients = new SharedClients(node, 'unrelated');
+    const clients = new SharedClients(node);
     const overview =
       node.telemetry === undefined ? null : new OverviewFeed(node, node.telemetry, server.clients);
     const machine = holdingsOf(node);

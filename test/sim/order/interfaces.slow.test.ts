@@ -239,6 +239,29 @@ t.test('an HTTP write that a transaction delays does not delay other HTTP caller
   ),
 );
 
+t.test('nor does a Redis write delay other Redis connections, whether they pipeline or not', (t) =>
+  withCluster({}, (cluster) =>
+    onFollower(cluster, async (client) => {
+      const answered: string[] = [];
+      const send = async (name: string, ...lines: string[]): Promise<void> => {
+        connect(parseAddress(clientAddressOf(cluster.follower.id)))
+          .once('data', () => answered.push(name))
+          .write(lines.map((line) => `${line}\r\n`).join(''));
+        await sleep(100);
+      };
+      await withPriority(client, async () => {
+        await send('put', 'map put m k 2');
+        await send('puts', 'map put m k 3', 'LPUSH s held');
+        await send('push', 'LPUSH s a');
+        await send('pushes', 'LPUSH s b', 'LPUSH s c');
+        t.strictSame(answered, ['push', 'pushes']);
+      });
+      await sleep(200);
+      t.strictSame([answered.length, await client.stack('s').top()], [4, 'held']);
+    }),
+  ),
+);
+
 t.test('renewals and a commit pass while the client rewinds behind a delayed write', (t) =>
   withCluster({ hasAuth: true }, async (cluster) => {
     await onFollower(cluster, async (client) => {
