@@ -2,6 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
+import { StackOp } from '../../lib/data/stacks/operations.ts';
 import type { StandardSchema } from '../../lib/util/standard-schema.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import { ClockedClient } from './support/fake-requests.ts';
@@ -92,5 +93,25 @@ t.test('a timeout or an abort ends a validation that hangs, and its value is nev
   await client.pass(50);
   t.notOk(client.requests.frames.some(({ body }) => body.includes('slow')));
   t.equal(client.outstanding, 0);
+  await client.close();
+});
+
+t.test('a schema that awaits a read behind its own write fails alone, and names the cause', async (t) => {
+  const client = new ClockedClient();
+  const loaded = Promise.withResolvers<unknown>();
+  const map = client.map('name', { schema: schemaOf(() => loaded.promise) });
+  const failed = t.rejects(map.put('k', 1), { code: 'TIMEOUT', message: /batching loader/ });
+  const pushed = client.stack('other').push(1);
+  const limited = t.rejects(client.stack('other').push(2, { timeoutMs: 100 }), {
+    code: 'TIMEOUT',
+    outcome: 'not_applied',
+    message: /earlier write of this client, whose schema/,
+  });
+  await client.pass(10);
+  loaded.resolve(client.ask([StackOp.size, 'other']));
+  const ended = Promise.allSettled([pushed, loaded.promise]);
+  await client.pass(5500);
+  await Promise.all([failed, limited]);
+  t.match(await ended, [{ status: 'fulfilled' }, { status: 'fulfilled' }]);
   await client.close();
 });
