@@ -66,13 +66,13 @@ export function register(program: Command): void {
     .option(
       '--value-size <bytes>',
       'size of each value',
-      integer('--value-size', MIN_VALUE_BYTES, MAX_VALUE_BYTES),
+      integer('--value-size', MIN_VALUE_BYTES, MAX_VALUE_BYTES, '', 'bytes'),
       64,
     )
     .option(
       '-r, --rate <n>',
       'send this many operations per second, and count latency from the intended send time (default: as fast as possible)',
-      integer('--rate', 1, 1_000_000_000),
+      integer('--rate', 1, 1_000_000_000, '', 'operations per second'),
     )
     .option(
       '--prefix <text>',

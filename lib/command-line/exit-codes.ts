@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { PATH_FAULTS } from '../log/disk/disk-error.ts';
 import { removedDirectory } from '../log/working-directory.ts';
 import { oneLine } from '../util/text.ts';
@@ -91,6 +93,7 @@ const OPTION_NAMES: readonly (readonly [RegExp, string])[] = [
   [/(?<![\w./-])tls\.certs\b/g, '--certs'],
   [/\btokenFile\b/g, '--token-file'],
   [/\b(https:\/\/) (or|and) tls\b/g, '$1 $2 --ca'],
+  [/\btrust the certificate in ca\.crt\b/g, "specify the cluster's ca.crt in --ca"],
 ];
 
 /**
@@ -158,7 +161,17 @@ export function systemError(error: unknown): CordwoodError | null {
   if (name === undefined || syscall === undefined) return null;
   if (syscall === 'uv_cwd') return removedDirectory(error);
   const { code, outcome } = MEANINGS.find(({ of }) => of.includes(name)) ?? OTHERS;
-  return new CordwoodError(code, withOperationFirst(error.message), { outcome, cause: error });
+  const message = (name === 'ENOENT' && missingPath(error)) || withOperationFirst(error.message);
+  return new CordwoodError(code, message, { outcome, cause: error });
+}
+
+/** Names the file or the directory that is missing; null if the error is about two paths, or about a program. */
+function missingPath({ path, dest, syscall }: NodeJS.ErrnoException & { dest?: string }): string | null {
+  if (path === undefined || dest !== undefined || syscall!.startsWith('spawn')) return null;
+  const directory = dirname(path);
+  return existsSync(directory)
+    ? `${path} does not exist: correct the path (ENOENT)`
+    : `the directory ${directory} does not exist: create it, or correct the path (ENOENT)`;
 }
 
 /** Whether this machine's own disk has failed, and not a connection. */

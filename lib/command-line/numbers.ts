@@ -5,13 +5,22 @@ import { asUsage, UsageError } from './exit-codes.ts';
  * Returns a parser for commander that accepts a whole number from `min` to `max`.
  *
  * @param or another allowed value, for the error
+ * @param unit for the error, if the option's name has none
  */
-export function integer(what: string, min: number, max: number, or = ''): (text: string) => number {
+export function integer(
+  what: string,
+  min: number,
+  max: number,
+  or = '',
+  unit = '',
+): (text: string) => number {
   return (text) => {
     // Settings files written on Windows leave a carriage return at the end.
     const value = Number(text);
     if (!/^\d+$/.test(text.trim()) || value < min || value > max) {
-      throw new UsageError(`${what} must be ${or}a whole number from ${min} to ${max}, not "${text}"`);
+      throw new UsageError(
+        `${what} must be ${or}a whole number from ${min} to ${max}${unit && ` ${unit}`}, not "${text}"`,
+      );
     }
     return value;
   };

@@ -186,9 +186,16 @@ t.test('errors for unusable paths have a code', async (t) => {
     ['restore', absent, ...cluster, '--data', path.join(dir, 'new')],
     2,
     '',
-    /^cordwood: BAD_OPTION open '.*absent': no such file or directory \(ENOENT\) \(not_applied\)\n$/,
+    /^cordwood: BAD_OPTION \S+absent does not exist: correct the path \(ENOENT\) \(not_applied\)\n$/,
   );
-  await check(t, ['backup', path.join(absent, 'x')], 2, '', /^cordwood: BAD_OPTION open '.*x': .*ENOENT/);
+  await check(
+    t,
+    ['backup', path.join(absent, 'x')],
+    2,
+    '',
+    /^cordwood: BAD_OPTION the directory \S+absent does not exist/,
+  );
+  await check(t, ['bench', '--value-size', '0'], 2, '', /from \d+ to \d+ bytes, not "0"/);
   await check(t, ['backup', path.join(file, 'x')], 2, '', /^cordwood: BAD_OPTION .*ENOTDIR/);
   const started = await run(['--id', '1', ...cluster, '--port', '0', '--data', path.join(file, 'x')]);
   t.match(started, { code: 2, stderr: /^cordwood: BAD_OPTION .*ENOTDIR.*\n$/ });
