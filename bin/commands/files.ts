@@ -91,8 +91,8 @@ function registerResume(program: Command): void {
     .summary('resume the queues that restore or recover has paused')
     .description(
       'Resumes the queues that restore or recover has paused, in all namespaces ' +
-        'and in BullMQ. Queues that were already paused before that stay paused. Run this even if you have resumed ' +
-        'each queue yourself, or a later run would resume a queue that you have paused on purpose. ' +
+        'and in BullMQ. Queues that were paused before that, or have been paused again since, stay paused. ' +
+        'If the restored data is from an earlier version, or from an upgrade that was not activated, a later pause ends too. ' +
         'It needs a client port and a state machine with maps; if you lack either, restore with --no-paused.',
     )
     .option('--namespace <name>', 'resume only the queues in this namespace');

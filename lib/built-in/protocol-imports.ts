@@ -1,6 +1,9 @@
 import { bullmq } from '../extensions/bullmq/index.ts';
+import { counters } from '../data/counters/index.ts';
 import { locks } from '../data/locks/index.ts';
 import { maps } from '../data/maps/index.ts';
+import { namespaces } from '../data/namespaces/index.ts';
+import { queues } from '../data/queues/index.ts';
 import { stacks } from '../data/stacks/index.ts';
 import type { DataType } from '../operations/data-type.ts';
 import type { ExtensionImports, ProtocolImports } from '../server/load-protocols.ts';
@@ -13,5 +16,8 @@ export const PROTOCOL_IMPORTS: ProtocolImports = new Map<DataType, ExtensionImpo
   [stacks, { http: () => import('../data/stacks/routes.ts'), resp: () => import('../data/stacks/resp.ts') }],
   [maps, { http: () => import('../data/maps/routes.ts') }],
   [locks, { http: () => import('../data/locks/routes.ts') }],
+  [counters, { http: () => import('../data/counters/routes.ts') }],
+  [queues, { http: () => import('../data/queues/routes.ts') }],
+  [namespaces, { http: () => import('../data/namespaces/routes.ts') }],
   [bullmq, { http: () => import('../extensions/bullmq/routes.ts') }],
 ]);

@@ -1,3 +1,4 @@
+import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Route } from '../../server/routes/http-routes.ts';
 import { operationRoutes } from '../../server/routes/operation-routes.ts';
 import { Locks } from './operations.ts';
@@ -7,6 +8,12 @@ export function routes(): Route[] {
     acquire: {
       before: ({ call }, fields) => {
         if ('waitMs' in fields) fields['waitMs'] = Math.min(fields['waitMs'] as number, call.timeoutMs);
+      },
+    },
+    release: {
+      present: async ({ name, owner }, { read }) => {
+        const { holders } = await read(Locks.holders, { name });
+        return { facts: (holders as Result[]).find((holder) => holder['owner'] === owner) ?? {} };
       },
     },
     holders: {

@@ -13,4 +13,6 @@ export const QueueLevel = {
   statuses: 5,
   /** A restored job keeps its ID, its attempts, and whether its failure was reported. */
   originals: 6,
+  /** A discard or retry can be limited to the jobs that were checked, and a restore's pause differs from an operator's. */
+  conditions: 7,
 } as const;

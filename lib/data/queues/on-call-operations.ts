@@ -69,8 +69,12 @@ const onlyRetries = optional(
   flag('onlyRetries', { narrows: true, help: 'only jobs that are waiting for a retry' }),
 );
 const sinceAttempts = (field: Field): Field => ({ ...field, since: QueueLevel.attempts });
-const DISCARD = [name, optional(id), limit, ...[from, ...FILTER].map(sinceAttempts)];
-const RETRY = [...DISCARD, ...[optional(flag('ofDelayed')), onlyRetries].map(sinceAttempts)];
+/** A step skips the jobs that have failed after this time. */
+const failedUntilMs = optional(integer('failedUntilMs', { since: QueueLevel.conditions }));
+const ifState = optional({ ...state, name: 'ifState', since: QueueLevel.conditions });
+const MOVE = [name, optional(id), limit, ...[from, ...FILTER].map(sinceAttempts)];
+const DISCARD = [...MOVE, failedUntilMs, ifState];
+const RETRY = [...MOVE, ...[optional(flag('ofDelayed')), onlyRetries].map(sinceAttempts), failedUntilMs];
 const JOBS = [name, optional(state), ...jobPage, from, optional(key), ...FILTER];
 const FAILED = [name, ...jobPage, from, ofGroup, optional(flag('byStatus'))];
 const step = { since: QueueLevel.attempts, makesRoom: true, answers: [integer('moved'), from] };

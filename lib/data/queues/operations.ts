@@ -90,6 +90,8 @@ const AS_BEFORE = [integer('dueMs', { max: 2 ** 43, since }), flag('waitsForKey'
  */
 const skipsIds = optional(flag('skipsIds', { since }));
 /** For `cordwood restore`: the identity and history of the job. See `OriginalJob`. */
+/** Such a pause changes only a running queue, and such a resume ends only such a pause. */
+const ofRestore = optional(flag('ofRestore', { since: QueueLevel.conditions }));
 const original = optional(data('original', { names: 'none', since: QueueLevel.originals }));
 const ofRuns = (field: string, help: string): Field =>
   optional(flag(field, { since: QueueLevel.runs, help }));
@@ -159,6 +161,7 @@ export const Queues: Operations<
       resultWanted:
         'job {0} is not acknowledged yet: its result is required, so repeat the ack with the result',
       superseded: 'job {0} is not retried: a debounced push has replaced it with a newer job, so discard it',
+      stateChanged: 'job {0} was not discarded, because its state has just changed: look at it again',
       notDelayed: 'there is no delayed job {0}',
       waitsForKey: 'job {0} waits until another job with its key has ended',
       noJobWithKey: 'no job with this key is waiting, delayed or taken',
@@ -451,7 +454,8 @@ export const Queues: Operations<
       summary: 'list the cancelled jobs that workers still hold; sent by workers',
       answers: [integer('version'), list('ids', id)],
     }),
-    pause: write([name, ofGroup], {
+    pause: write([name, ofGroup, ofRestore], {
+      takes: [name, ofGroup],
       summary: 'pause a queue or a group',
       help: 'Stops delivering jobs to workers until the queue is resumed. Running jobs continue, and jobs can still be added.',
       since: QueueLevel.debounce,
@@ -461,7 +465,8 @@ export const Queues: Operations<
       command: 'queue pause <name>',
       at: AS_JSON,
     }),
-    resume: write([name, ofGroup], {
+    resume: write([name, ofGroup, ofRestore], {
+      takes: [name, ofGroup],
       summary: 'resume a paused queue or group',
       since: QueueLevel.debounce,
       makesRoom: true,

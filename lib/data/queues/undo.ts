@@ -55,10 +55,12 @@ function hasQueue(state: CopySource, name: string): boolean {
 /** Returns the jobs that a piece of a discard may remove. */
 function candidatesOf(state: CopySource, { id, limit: _, ...filter }: Fields, most: number): number[] {
   if (typeof id === 'number') return [id];
+  const untilMs = (filter['failedUntilMs'] ?? Infinity) as number;
   const ids: number[] = [];
   for (let from: unknown = filter['from'] ?? 1; from !== undefined && ids.length < most;) {
     const page: Result = runOn(state, Queues.findStep, { ...filter, state: 'failed', from, limit: 100 })!;
-    for (const job of page['jobs'] as Result[]) ids.push(job['id'] as number);
+    for (const job of page['jobs'] as Result[])
+      if (!((job['failedMs'] as number) > untilMs)) ids.push(job['id'] as number);
     from = page['from'] ?? undefined;
   }
   return ids;

@@ -30,6 +30,10 @@ export function routes(): Route[] {
     plainRoute('/sSize', Stacks.size),
     ...operationRoutes(Stacks, {
       ...Object.fromEntries(Object.keys(Stacks).map((name) => [name, { before: check }])),
+      drop: {
+        before: check,
+        present: async ({ name }, { read }) => ({ facts: await read(Stacks.size, { name }) }),
+      },
       create: {
         before: (request, fields) => {
           // After `curl -T FILE`, a 201 would suggest that the file was stored.

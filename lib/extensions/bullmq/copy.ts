@@ -20,7 +20,7 @@ import {
 } from './import-steps.ts';
 import { finishedOn, keysOf, reportOf, standingOf } from './job-reports.ts';
 import type { Commands } from './state/bull-part.ts';
-import { BULL_OP, List, type StoredJob } from './state/calls.ts';
+import { BULL_OP, BullLevel, List, PAUSED_UNTIL_RESUME, type StoredJob } from './state/calls.ts';
 import { jobIdOf, schedulerOf } from './state/scheduling.ts';
 import { firstOf } from './state/store.ts';
 import { deletionOf } from './undo.ts';
@@ -45,11 +45,14 @@ export const copy: DataCopy = {
     const live = await settingsOn(client, as);
     const wouldRun = !wasPaused && (!live.has('paused') || live.has(PAUSED_BY_RESTORE));
     const resumes = wouldRun && !isPaused;
-    if (wouldRun && isPaused) yield { body: pauseNote('bullmq', as), items: 0, isNote: true };
-    const unset = settings.filter(([key]) => !live.has(key) && key !== PAUSED_BY_RESTORE);
+    const isMarked = client.partCalls.level('bullmq') >= BullLevel.conditions;
+    if (wouldRun && isPaused) yield { body: pauseNote('bullmq', as, isMarked), items: 0, isNote: true };
+    const unset = settings.filter(
+      ([key]) => !live.has(key) && key !== PAUSED_BY_RESTORE && key !== PAUSED_UNTIL_RESUME,
+    );
     yield setup('configure', as, [...unset, [PAUSED_BY_RESTORE, resumes ? '1' : null]]);
     // A job must not end before its log and its links are there.
-    yield setup('pause', as, true);
+    yield wasPaused ? setup('pause', as, true) : setup('pause', as, true, true);
     yield* part.look(name, (store, queue) => schedulerSteps(store, queue, as));
     if (choice?.live.size) onNote(`${choice.live.size} more already exist, and were left unchanged`);
     const awaited: PendingLink[] = [];
@@ -80,7 +83,7 @@ export const copy: DataCopy = {
     if (replaces || hasFlows()) answerOf(await client.command(call('settleChildren', as, [])));
   },
   async remove(client, name, { source, name: original, onNote }) {
-    answerOf(await client.command(call('pause', name, true)));
+    answerOf(await client.command(call('pause', name, true, true)));
     let stuck: string | undefined;
     for (let continues = true; continues;) {
       const answer = answerOf(await client.command(call('evictJobs', name)));
@@ -157,7 +160,12 @@ export const copy: DataCopy = {
       }),
     reporting: [BULL_OP],
     reportOf,
-    resume: async (client, name) => answerOf(await client.command(call('pause', name, false))),
+    async resume(client, name, isMarked) {
+      answerOf(
+        await client.command(isMarked ? call('pause', name, false, true) : call('pause', name, false)),
+      );
+      return !(await settingsOn(client, name)).has('paused');
+    },
   },
 };
 

@@ -8,8 +8,9 @@ import type { Request } from '../../server/routes/http-request.ts';
 import type { Route } from '../../server/routes/http-routes.ts';
 import { decoded } from '../../server/routes/operation-routes.ts';
 import type { JobPage, JobRow, ShownJob } from './shown-jobs.ts';
-import { BULL_OP, List, LISTS, type StoredJob } from './state/calls.ts';
+import { BULL_OP, List, LISTS, Refusal, type StoredJob } from './state/calls.ts';
 import { refuseParameter, refuseStray } from '../../server/routes/request-fields.ts';
+import { changedSince, checkSeen, SEEN, seenIn } from '../../server/routes/seen-facts.ts';
 
 const STATES: readonly string[] = LISTS.slice(0, List.schedulers);
 const MAX_ROWS = 100;
@@ -35,15 +36,26 @@ export function routes(): Route[] {
       if ((await send(request, 'rerun', id, List.failed, AS_NEW)) === 0) return { retried: 1 };
       throw new CordwoodError('NOT_FOUND', `there is no failed job ${JSON.stringify(id)}`);
     }),
-    route('DELETE', 'jobs/:id', async (request) => {
-      const id = decoded(request.segments[4]!);
-      if ((await send(request, 'remove', id, false)) === 1) return { discarded: 1 };
-      throw new CordwoodError(
-        'CONFLICT',
-        `the job ${JSON.stringify(id)} is locked by a worker or belongs to a job scheduler`,
-      );
-    }),
+    route('DELETE', 'jobs/:id', discardJob, [SEEN]),
   ];
+}
+
+async function discardJob(request: Request): Promise<{ discarded: 1 }> {
+  const id = decoded(request.segments[4]!);
+  const seen = seenIn(request);
+  const limits: unknown[] = [];
+  if (seen !== null) {
+    const list = (await send(request, 'state', id)) as List | null;
+    checkSeen(seen, { state: list === null ? undefined : LISTS[list] });
+    limits.push(false, list);
+  }
+  const answer = await send(request, 'remove', id, false, ...limits);
+  if (answer === 1) return { discarded: 1 };
+  if (answer === Refusal.wrongState) throw changedSince(`the job ${JSON.stringify(id)} has another state`);
+  throw new CordwoodError(
+    'CONFLICT',
+    `the job ${JSON.stringify(id)} is locked by a worker or belongs to a job scheduler`,
+  );
 }
 
 /** Jobs that have ended come newest first, and the others in the order in which they will run. */
@@ -126,8 +138,9 @@ function route(
     reaches: 'data',
     handle: async (request) => {
       for (const name of request.query.keys())
-        if (method !== 'GET') refuseParameter(name, known);
-        else if (!known.includes(name)) refuseStray(name, known, ['id', 'after']);
+        if (known.includes(name)) continue;
+        else if (method !== 'GET') refuseParameter(name, known);
+        else refuseStray(name, known, ['id', 'after']);
       return jsonReply(200, await answer(request));
     },
   };
@@ -140,7 +153,7 @@ async function send(
 ): Promise<unknown> {
   const sent = encodeValue([BULL_OP, name, [decoded(segments[2]!), ...inputs]]);
   const { timeoutMs, idempotencyKey, signal, onCommand } = call;
-  const isRead = incoming.method === 'GET' || incoming.method === 'HEAD';
+  const isRead = incoming.method === 'GET' || incoming.method === 'HEAD' || name === 'state';
   if (!isRead) onCommand?.(sent);
   const { status, body } = await (isRead
     ? client.query(sent, { timeoutMs, signal })

@@ -175,7 +175,7 @@ function capture(stash: Stash, command: string, name: string): Capture {
       const unset = (whole?.settings ?? []).filter(([key]) => !live.has(key));
       yield setup('configure', name, [...unset, [PAUSED_BY_RESTORE, resumes ? '1' : null]]);
       // A job must not end before its log and its links are there.
-      yield setup('pause', name, true);
+      yield setup('pause', name, true, true);
       yield* whole?.schedulers ?? [];
       const awaited: PendingLink[] = [];
       for (const page of pages()) yield* importSteps(page, options, awaited, stash.source.nowMs);

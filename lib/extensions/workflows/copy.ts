@@ -14,7 +14,7 @@ import {
 import { copy as mapCopy } from '../../data/maps/copy.ts';
 import { MapOp, Maps } from '../../data/maps/operations.ts';
 import { readableEntries } from '../../data/maps/readable-entries.ts';
-import { isPausedOn, queueCopy } from '../../data/queues/copy.ts';
+import { isPausedOn, pauseUntilResume, queueCopy } from '../../data/queues/copy.ts';
 import { Queues } from '../../data/queues/operations.ts';
 import { listedOf } from './client/run-edit.ts';
 import {
@@ -35,7 +35,6 @@ import {
   type UpkeepJob,
   upkeepName,
 } from './layout.ts';
-import { pauseNote } from '../../operations/restore-notes.ts';
 
 /** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
 export function workflowCopy(kind: string, name: string): DataCopy | undefined {
@@ -51,11 +50,9 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
 const runs: DataCopy = {
   ...mapCopy,
   async *steps(source, name, { as, client, destination, isPaused, onGap, onLeft, onNote }) {
-    if (isPaused && !(await isPausedOn(client, as)))
-      yield { body: pauseNote('queue', as), items: 0, isNote: true };
     // Pause the queue first, or workers would add jobs for the copied runs before the queue's own jobs are
     // copied.
-    if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
+    if (isPaused) yield* pauseUntilResume(client, as);
     if (isPaused || (await isPausedOn(client, as)))
       onNote(`the queue ${as} is paused. To resume it: ${commandIn(destination, 'queue', 'resume', as)}`);
     const ignore = (): void => undefined;

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Fields, Operation } from '../../../protocol/operations/operation.ts';
 import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
@@ -11,7 +12,7 @@ import { Maps } from '../../data/maps/operations.ts';
 import { Namespaces } from '../../data/namespaces/operations.ts';
 import { Queues } from '../../data/queues/operations.ts';
 import { itemsOn, tryOn } from '../../operations/data-copy.ts';
-import { NOTES_MAP, PAUSED_PREFIX } from '../../operations/restore-notes.ts';
+import { MARKED_PAUSE, NOTES_MAP, PAUSED_PREFIX } from '../../operations/restore-notes.ts';
 import { oneLine } from '../../util/text.ts';
 import { notesOn } from './receipts.ts';
 
@@ -23,6 +24,7 @@ const NO_NOTES =
 export async function resume(options: ClusterOptions): Promise<void> {
   const only = connectOptions(options).namespace;
   const resumed: { namespace: string; kind: string; name: string }[] = [];
+  const leftPaused: typeof resumed = [];
   for (const namespace of only === undefined ? await whileConnected(options, namespacesOn) : [only])
     await whileConnected({ ...options, namespace }, async (client) => {
       if (!(await hasType(client, 'maps', Maps.list, { name: NOTES_MAP, prefix: PAUSED_PREFIX }))) {
@@ -33,18 +35,23 @@ export async function resume(options: ClusterOptions): Promise<void> {
         const { jobs, noun } = (await load()).copy;
         if (jobs === undefined) continue;
         const prefix = `${PAUSED_PREFIX}${kind}/`;
-        for await (const { key } of notesOn(client, prefix)) {
+        for await (const { key, value } of notesOn(client, prefix)) {
           const name = (key as string).slice(prefix.length);
-          await jobs.resume(client, name);
+          const runs = await jobs.resume(client, name, decodeValue(value as Uint8Array) === MARKED_PAUSE);
           await tryOn(client, Maps.delete, { name: NOTES_MAP, key });
-          resumed.push({ namespace, kind, name });
+          (runs ? resumed : leftPaused).push({ namespace, kind, name });
+          const queue = `the ${noun} ${oneLine(name)} in the namespace ${namespace}`;
           if (options.json !== true)
-            printLine(`resumed the ${noun} ${oneLine(name)} in the namespace ${namespace}`);
+            printLine(
+              runs
+                ? `resumed ${queue}`
+                : `${queue} stays paused, because it was paused again after the restore`,
+            );
         }
       }
     });
-  if (options.json === true) printLine(JSON.stringify({ resumed }));
-  else if (resumed.length === 0)
+  if (options.json === true) printLine(JSON.stringify({ resumed, leftPaused }));
+  else if (resumed.length + leftPaused.length === 0)
     printLine(
       'no queue is recorded as paused by a restore. To see all paused queues, run cordwood queue list --details',
     );

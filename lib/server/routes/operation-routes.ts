@@ -20,6 +20,7 @@ import { proxyPrefix } from './proxy-prefix.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
 import { copiedValue, replyNow, replySteps, replyWeightOf } from './result-reply.ts';
+import { limitsAfterCheck, type ReadPresent, SEEN, seenIn } from './seen-facts.ts';
 import { waitForMemory } from './wait-for-memory.ts';
 
 /* The HTTP routes of a table of operations. */
@@ -31,6 +32,8 @@ const LARGE_BYTES = 256 << 10;
 export interface Refinement {
   /** Checks, adds or changes fields. */
   readonly before?: (request: Request, fields: GivenFields) => void;
+  /** Lets a request say what its sender has seen: see `seen-facts.ts`. */
+  readonly present?: ReadPresent;
   /** Changes the reply to a result. */
   readonly after?: (request: Request, result: Result, reply: Reply) => Reply;
 }
@@ -112,6 +115,8 @@ function handlerOf(operation: Operation, address: HttpAddress, refinement: Refin
     field: operation.takes.find(({ name }) => name === part.name)!,
   }));
   const besides = parameter === undefined ? ['format'] : ['format', parameter];
+  const { present } = refinement;
+  if (present !== undefined) besides.push(SEEN);
   const isList = operation.lists !== undefined && operation.takes.some(({ name }) => name === 'limit');
   return async (request) => {
     const { segments, query } = request;
@@ -130,7 +135,10 @@ function handlerOf(operation: Operation, address: HttpAddress, refinement: Refin
     if (method !== 'GET') addCondition(request, operation, fields);
     refinement.before?.(request, fields);
     const asked = requestOf(operation, fields, 'http', (field) => `"${jsonName(field)}"`);
-    return answer(request, asked, 'json', refinement.after);
+    const seen = present && seenIn(request);
+    if (!seen) return answer(request, asked, 'json', refinement.after);
+    const limits = await limitsAfterCheck(request, seen, asked.fields, present);
+    return answer(request, { ...asked, fields: { ...asked.fields, ...limits } }, 'json', refinement.after);
   };
 }
 

@@ -133,6 +133,11 @@ async function record(): Promise<[unknown, number][]> {
     ['giveBack', 'staged', '0', true],
     ['restoreChildren', 'old', [[Standing.unprocessed, 'b:q:gone', '']], false],
     ['settleChildren', [['old', 'b:q:gone']]],
+    ['remove', 'old', false, false, List.failed],
+    ['pause', true, true],
+    ['pause', false, true],
+    ['pause', true],
+    ['pause', false, true],
     ['evictJobs'],
   ];
   for (const [at, [name, ...inputs]] of rare.entries())

@@ -1,5 +1,7 @@
 // A new cluster hands out no job until `cordwood resume`, whatever the age or the state of its data.
 import t from '../../support/tap.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { LATE_PAUSES } from '../../../lib/machine/features.ts';
 import { startServer } from '../../../lib/server/index.ts';
@@ -103,5 +105,36 @@ await t.test('if the pause needs a lost page, no job runs, and the advice of rec
   await withNode(`${dir}/new`, async (_, client) => {
     t.equal(await client.map('kept').get('key'), 1);
     for (const name of [first, last]) t.match(await client.queue(name).take(), { value: 'job' }, name);
+  });
+});
+
+await t.test('resume ends no pause that an operator has made after the restore', async (t) => {
+  const names = ['again', 'confirmed', 'untouched'];
+  const bullmq = (client: Client, command: string, name: string, ...inputs: unknown[]): Promise<unknown> =>
+    client.command(encodeValue([BULL_OP, command, [`bull:${name}`, ...inputs]]));
+  await withNode(`${dir}/shop`, async (cordwood, client) => {
+    for (const name of names) {
+      await client.queue(name).push(1);
+      await bullmq(client, 'configure', name, [['concurrency', '5']]);
+    }
+    await cordwood('backup', `${dir}/shop.backup`);
+  });
+  await host.run(['restore', `${dir}/shop.backup`, ...place(`${dir}/shop-restored`)]);
+  await withNode(`${dir}/shop-restored`, async (_, client) => {
+    await client.queue('again').resume();
+    await bullmq(client, 'pause', 'again', false);
+    for (const name of ['again', 'confirmed']) {
+      await client.queue(name).pause();
+      await bullmq(client, 'pause', name, true);
+    }
+  });
+  await withNode(`${dir}/shop-restored`, async (cordwood, client) => {
+    const result = JSON.parse(await cordwood('resume', '--json')) as Record<string, { name: string }[]>;
+    const namesIn = (list: string): string[] => result[list]!.map(({ name }) => name).sort();
+    t.strictSame(namesIn('resumed'), ['bull:untouched', 'untouched']);
+    t.strictSame(namesIn('leftPaused'), ['again', 'bull:again', 'bull:confirmed', 'confirmed']);
+    const taken = await Promise.all(names.map((name) => client.queue(name).take()));
+    t.strictSame(taken.map(Boolean), [false, false, true]);
+    t.match(await cordwood('resume'), /^no queue is recorded/);
   });
 });

@@ -2,6 +2,7 @@ import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
+import { JOB_STATES } from '../job-fields.ts';
 import { MOVED_AT_ONCE } from '../limits.ts';
 import { QueueOp } from '../operations.ts';
 import type { JobCursor } from './job-cursor.ts';
@@ -11,7 +12,7 @@ import type { JobMoves } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import { refuse, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { State } from './queue-head.ts';
+import { State, STATES } from './queue-head.ts';
 import { ASIDE_MS } from './successors.ts';
 
 /** A plain `retry` removes no more superseded jobs than this. It affects results, so it must never change. */
@@ -69,14 +70,17 @@ export class OperatorCommands {
 
   /** Retries, promotes or discards one job or several, and writes how many. A step also writes where the next one begins. */
   move(job: JobCursor, op: number, command: QueueCommand, out: ByteWriter, nowMs: number): number {
-    const { from, group, id, limit, ofDelayed, onlyRetries, pattern, reason } = command;
+    const { failedUntilMs, from, group, id, ifState, limit, ofDelayed, onlyRetries, pattern, reason } =
+      command;
     const isRetry = op === QueueOp.retry;
     const isPromotion = isRetry && ofDelayed.number === 1;
     const needsDelayed = isRetry && onlyRetries.number === 1;
-    const isFiltered = group.isGiven || reason.isGiven || pattern.isGiven || needsDelayed;
+    const isFiltered =
+      group.isGiven || reason.isGiven || pattern.isGiven || needsDelayed || failedUntilMs.isGiven;
     if (
       ((isFiltered || isPromotion) && !from.isGiven) ||
       (isFiltered && id.isGiven) ||
+      (!isRetry && ifState.isGiven && !id.isGiven) ||
       (needsDelayed && !isPromotion)
     )
       return command.refuse(out, 'A filter needs "from" and no id, and "onlyRetries" needs "ofDelayed".');
@@ -94,6 +98,8 @@ export class OperatorCommands {
       job.key.id = id.number;
       const refusal = this.#refusalOfOne(job, isRetry ? state : null, out);
       if (refusal !== null) return refusal;
+      if (!isRetry && ifState.isGiven && ifState.text.toString() !== JOB_STATES[STATES.indexOf(job.state!)])
+        return refuseWith(out, Status.conflict, 'stateChanged', id.number);
       if (!move()) return refuseWith(out, Status.conflict, 'waitsForKey', id.number);
     } else if (from.isGiven) [moved, next] = this.#step(job, state, command, most, move);
     else moved = this.#moveFirst(job, most, move);
@@ -141,12 +147,13 @@ export class OperatorCommands {
     const jobs = this.#jobs;
     const { key } = job;
     const filter = new JobFilter(jobs, key.queue, command);
+    const untilMs = command.failedUntilMs.isGiven ? command.failedUntilMs.number : Infinity;
     let moved = 0;
     for (key.id = Math.min(command.from.number, JOB_IDS_END); key.seekIn(jobs.mapOf(state)); key.id++) {
       if (moved === most || filter.isSpent) return [moved, key.id];
       jobs.read(job, state);
       // A job that cannot be read must not fail the step for the others.
-      if (job.timeMs === ASIDE_MS || !filter.matches(job)) continue;
+      if (job.timeMs === ASIDE_MS || !filter.matches(job) || job.timeMs > untilMs) continue;
       filter.readBody(job, true);
       if (move()) moved++;
     }

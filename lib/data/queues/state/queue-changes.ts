@@ -14,7 +14,7 @@ import { Policy, POLICY_SETTINGS } from './queue-policies.ts';
 import { PushCommands } from './push-commands.ts';
 import { FULL, refuse, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { Head, readSettings, RULE_SETTINGS, Stat, State } from './queue-head.ts';
+import { Head, Pause, readSettings, RULE_SETTINGS, Stat, State } from './queue-head.ts';
 import { Timer } from './queue-timers.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
 import { MAX_SCHEDULES, Schedules } from './schedules/schedules.ts';
@@ -178,10 +178,13 @@ export class QueueChanges {
       : this.#workers.leaseMany(job, command, out, meta);
   }
 
-  #setPaused(job: JobCursor, { group }: QueueCommand, isPaused: boolean): void {
+  #setPaused(job: JobCursor, { group, ofRestore }: QueueCommand, isPaused: boolean): void {
     const { groups } = this.#jobs;
-    if (!group.isGiven) job.queue.setStat(Stat.isPaused, Number(isPaused));
-    else if (isPaused || groups.ids.idOf(job.key.queue, group) > 0)
+    if (!group.isGiven) {
+      const [from, to] = isPaused ? [Pause.none, Pause.ofRestore] : [Pause.ofRestore, Pause.none];
+      if (ofRestore.number !== 1) job.queue.setStat(Stat.pause, isPaused ? Pause.plain : Pause.none);
+      else if (job.queue.stat(Stat.pause) === from) job.queue.setStat(Stat.pause, to);
+    } else if (isPaused || groups.ids.idOf(job.key.queue, group) > 0)
       groups.setPaused(this.#jobs.withRules(job).openNamed(job, group), isPaused);
   }
 

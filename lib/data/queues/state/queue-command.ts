@@ -64,6 +64,9 @@ export class QueueCommand extends CommandReader {
   readonly postponed: Slot = this.slot('postponed');
   readonly inAdvance: Slot = this.slot('inAdvance');
   readonly isFailing: Slot = this.slot('isFailing');
+  readonly ifState: Slot = this.slot('ifState');
+  readonly failedUntilMs: Slot = this.slot('failedUntilMs');
+  readonly ofRestore: Slot = this.slot('ofRestore');
 
   /** Whether the command that is being applied begins with `DETAILED_TAKE`. */
   asksForDetails = false;

@@ -50,10 +50,14 @@ export const Stat = {
   /** When a job last began to wait while no other did. */
   waitingSinceMs: 40,
   lastTakenMs: 48,
-  isPaused: 56,
+  /** A `Pause`. */
+  pause: 56,
 } as const;
 export type Stat = (typeof Stat)[keyof typeof Stat];
 export const STATS_BYTES = 64;
+
+/** Why a queue is paused. Any pause or resume by someone else ends `ofRestore`. */
+export const Pause = { none: 0, plain: 1, ofRestore: 2 } as const;
 
 /** The settings of a new queue, in the order in which they are sent. They affect results, so they must never change. */
 export const DEFAULTS = {
@@ -112,9 +116,13 @@ export class QueueHead {
 
   /** The same if there were enough jobs. */
   get freeSlots(): number {
-    if (this.stat(Stat.isPaused) === 1) return 0;
+    if (this.isPaused) return 0;
     const maxTaken = this.get(Head.maxTaken);
     return maxTaken === 0 ? Infinity : Math.max(0, maxTaken - this.count(State.taken));
+  }
+
+  get isPaused(): boolean {
+    return this.stat(Stat.pause) !== Pause.none;
   }
 
   get hasRules(): boolean {

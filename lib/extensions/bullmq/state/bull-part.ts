@@ -31,7 +31,7 @@ import type { ApplyMeta, MachineContext, Stock, TickMeta } from '../../../machin
 import { decodedSize } from '../../../machine/defined/decoded-size.ts';
 import { stagedBytes } from './adding.ts';
 import * as bulkCommands from './bulk-commands.ts';
-import { BULL_OP, type EventId, type Outlook } from './calls.ts';
+import { BULL_OP, BullLevel, type EventId, type Outlook } from './calls.ts';
 import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
@@ -72,6 +72,7 @@ export const COMMANDS_BY_RULES: readonly Rules[] = [
   { ...jobCommands, ...queueCommands, ...workerCommands },
   { ...bulkCommands, ...largeCalls },
   restoring,
+  {},
   {},
 ];
 
@@ -295,9 +296,10 @@ export class RulesPart extends CollectionPart {
   [PAUSE_COMMANDS](withNotes: boolean): Uint8Array[] {
     const names = this.read((tables) => [...(tables as unknown as Tables).queues.keys()]);
     const running = names.filter((name) => withNotes && !this.look(name, (_, queue) => queue.isPaused));
+    const isMarked = this.#level.inForce >= BullLevel.conditions;
     return [
-      ...names.map((name) => encodeValue([BULL_OP, 'pause', [name, true]])),
-      ...running.map((name) => pauseNote('bullmq', name)),
+      ...names.map((name) => encodeValue([BULL_OP, 'pause', isMarked ? [name, true, true] : [name, true]])),
+      ...running.map((name) => pauseNote('bullmq', name, isMarked)),
     ];
   }
 

@@ -12,7 +12,12 @@ export const BullLevel = {
   boundedSteps: 2,
   /** `retryJobs` and `promoteJobs` respect priorities, as they do on Redis with BullMQ 6.9.14. */
   requeueByPriority: 4,
+  /** `remove` can require a state, and a restore's pause differs from an operator's. */
+  conditions: 5,
 } as const;
+
+/** A setting of a queue that is paused until `cordwood resume`. Any other pause or resume removes it. */
+export const PAUSED_UNTIL_RESUME = 'pausedUntilResume';
 
 /** The times for which a worker or a reader of events is listed, and the interval of its reports to the leader. */
 export const Listing = { briefMs: 60_000, longMs: 86_400_000, reportMs: 10_000 } as const;

@@ -142,15 +142,18 @@ export function rerun(
   return 0;
 }
 
-/** Returns 1 if the job is gone, and 0 if a worker holds it or one of the children. */
+/** Returns 1 if the job is gone, and 0 if a worker holds it or one of the children. With `onlyIn`, the job must be in that list. */
 export function remove(
   store: Store,
   queue: QueueRecord,
   id: string,
   withChildren: boolean,
-  isPaged?: true,
+  isPaged?: boolean,
+  onlyIn?: List,
 ): 0 | 1 | typeof STILL_REMOVING | Refusal {
   const job = store.job(queue, id);
+  if (onlyIn !== undefined && store.rules >= BullLevel.conditions && job?.state !== onlyIn)
+    return Refusal.wrongState;
   if (job === undefined) return 1;
   if (isNextOfScheduler(store, job)) return Refusal.scheduled;
   if (withChildren ? removal.isTreeLocked(store, job) : store.holder(job) !== null) return 0;

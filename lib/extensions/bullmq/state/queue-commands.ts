@@ -1,5 +1,6 @@
 import {
   BullLevel,
+  PAUSED_UNTIL_RESUME,
   type EventId,
   List,
   LISTS,
@@ -55,7 +56,13 @@ export function configure(
   return Math.abs(settings.size - before);
 }
 
-export function pause(store: Store, queue: QueueRecord, isPaused: boolean): void {
+/** With `ofRestore`, a pause changes only a running queue, and a resume ends only such a pause. */
+export function pause(store: Store, queue: QueueRecord, isPaused: boolean, ofRestore?: true): void {
+  if (store.rules >= BullLevel.conditions) {
+    const isMarked = new Map(store.tables.settings.get(queue.name)).has(PAUSED_UNTIL_RESUME);
+    if (ofRestore === true && (isPaused ? queue.isPaused : !isMarked)) return;
+    configure(store, queue, [[PAUSED_UNTIL_RESUME, isPaused && ofRestore === true ? '1' : null]]);
+  }
   configure(store, queue, [['paused', isPaused ? '1' : null]]);
   queue.emit([isPaused ? 'paused' : 'resumed', null]);
 }

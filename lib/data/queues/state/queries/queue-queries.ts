@@ -216,7 +216,7 @@ export class QueueQueries {
 
   #writeDetails(job: JobCursor, out: ByteWriter, nowMs: number): void {
     const { queue } = job;
-    writeBool(out, queue.stat(Stat.isPaused) === 1);
+    writeBool(out, queue.isPaused);
     writeUint(out, Math.max(0, nowMs - (this.#waitingSinceMs(job) || nowMs)));
     writeUintOrNil(out, queue.stat(Stat.lastTakenMs) || null);
     writeArrayHeader(out, TOTALS.length);

@@ -2,7 +2,6 @@ import { ByteWriter } from '../../../../../protocol/byte-writer.ts';
 import type { LostRange } from '../../../../bytes/keyed/discard.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import type { JobStore } from '../job-store.ts';
-import { Stat } from '../queue-head.ts';
 import { QUEUE_BYTES } from './loss.ts';
 
 const MAX_NAMED = 20;
@@ -47,7 +46,7 @@ function queuesIn(jobs: JobStore, { key, before }: LostRange): string[] {
     cursor.entry.copyValue(stored);
     const name = Buffer.from(stored.take());
     // Not `findQueue`, which would read the lost limits.
-    const isPaused = jobs.queues.find(name) && job.queue.open(jobs.queues.entry).stat(Stat.isPaused) === 1;
+    const isPaused = jobs.queues.find(name) && job.queue.open(jobs.queues.entry).isPaused;
     names.push(JSON.stringify(name.toString()) + (isPaused ? ' (paused already)' : ''));
   }
   return names;

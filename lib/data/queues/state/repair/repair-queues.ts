@@ -5,7 +5,7 @@ import { NOTHING } from '../attempts/job-record.ts';
 import { NO_NOTES } from '../job-extras.ts';
 import { JOB_AT, KEY_END, textOf } from '../job-key.ts';
 import type { JobStore } from '../job-store.ts';
-import { Head, QueueHead, Stat } from '../queue-head.ts';
+import { Head, Pause, QueueHead, Stat } from '../queue-head.ts';
 import type { Schedules } from '../schedules/schedules.ts';
 import type { JobMoves } from '../job-moves.ts';
 import { keyOf, Loss, prefixOf } from './loss.ts';
@@ -41,7 +41,7 @@ export function discardAndRepair(
     const isWhole = repairGroups(jobs, job, found, rates);
     const lacksMaxRuns = loss.touches(tables.queueRuns, queue) || loss.touches(tables.jobRuns, queue);
     if (!isWhole || lacksMaxRuns || (job.queue.hasRules && loss.touches(tables.pausedGroups, queue)))
-      job.queue.setStat(Stat.isPaused, 1);
+      job.queue.setStat(Stat.pause, Pause.plain);
     // `moves.retry` updates counts, timers and groups, so it must run after they have been repaired.
     for (const id of found.stranded) {
       job.key.id = id;
@@ -90,7 +90,7 @@ function repairList(jobs: JobStore, loss: Loss): void {
     while (queues.find(name)) name = Buffer.concat([name, Buffer.from('-')]);
     const job = jobs.cursor();
     jobs.createQueue(job, textOf(name), queue);
-    job.queue.setStat(Stat.isPaused, 1);
+    job.queue.setStat(Stat.pause, Pause.plain);
   }
 }
 

@@ -204,8 +204,7 @@ export class Schedules {
     const { key, queue } = job;
     const run = jobs.runs.find(key);
     const maxIdleMs = run?.get(Run.maxIdleMs) ?? 0;
-    if (maxIdleMs === 0 || queue.stat(Stat.isPaused) === 1 || nowMs < this.#moves.leaderMs + RETURN_MS)
-      return;
+    if (maxIdleMs === 0 || queue.isPaused || nowMs < this.#moves.leaderMs + RETURN_MS) return;
     const usedMs = Math.max(
       run!.get(Run.setMs),
       queue.stat(Stat.lastTakenMs),
