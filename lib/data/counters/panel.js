@@ -31,6 +31,7 @@ function openCounter({ name, value }, rights) {
           label: 'Type the name of the counter to continue',
           action: 'Reset the counter',
           path: `v1/counters/${encodeURIComponent(name)}`,
+          seen: { value },
           done: 'The counter was reset to 0.',
         }),
     ),

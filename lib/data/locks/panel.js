@@ -38,7 +38,7 @@ function openLock({ name }, rights) {
     const { waiting, holders } = await ask(path);
     state = { waiting, holders, next: waiting === 0 ? [] : await nextOf(path) };
   };
-  const takeAway = (/** @type {Claim} */ { owner }) =>
+  const takeAway = (/** @type {Claim} */ { owner, token }) =>
     rights.includes('write') &&
     removeButton('Revoke …', {
       title: `Revoke ${name}`,
@@ -47,6 +47,7 @@ function openLock({ name }, rights) {
       label: 'Type the name of the lock to continue',
       action: 'Revoke the lock',
       path: `${path}/${encodeURIComponent(owner)}`,
+      seen: { token },
       done: `${owner} no longer holds the lock.`,
     });
   const content = () => [

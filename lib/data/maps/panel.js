@@ -1,11 +1,11 @@
 import { asText, ask, messageOf } from '../../server/ui/page/api.js';
 import { closeView, openDialog, updateDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { counted } from '../../server/ui/page/format.js';
+import { counted, visible } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { readFirst } from '../../server/ui/page/paging.js';
-import { reloadViews } from '../../server/ui/page/views.js';
-import { button } from '../../server/ui/page/widgets.js';
+import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
+import { button, faultView } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
@@ -27,7 +27,7 @@ function openMap({ name, size }) {
   /** @type {{ items: readonly { key: string }[], hasMore: boolean }} */
   let entries = { items: [], hasMore: false };
   let wanted = PAGE;
-  /** @type {{ key: string, value: string } | null} */
+  /** @type {{ key: string, value?: string, fault?: string } | null} */
   let chosen = null;
   const load = async () => {
     entries = await readFirst(wanted, 'entries', (query) =>
@@ -41,18 +41,22 @@ function openMap({ name, size }) {
   };
   const show = async (/** @type {string} */ key) => {
     const answer = ask(`${path}/${encodeURIComponent(key)}`, { read: asText });
-    chosen = { key, value: await answer.then(valueOf, messageOf) };
+    chosen = await answer.then(
+      (text) => ({ key, value: valueOf(text) }),
+      (error) => ({ key, fault: messageOf(error) }),
+    );
     updateDialog();
   };
   const entryView = (/** @type {{ key: string }} */ { key }) => {
-    const name = button(h('bdi', null, key), () => show(key), { class: 'plain' });
-    return h('li', { key }, name, chosen?.key === key && valueView(chosen.value));
+    const name = button(h('bdi', null, visible(key)), () => show(key), { class: 'plain' });
+    const { value, fault = null } = chosen?.key === key ? chosen : {};
+    return h('li', { key }, name, value !== undefined && valueView(value), faultView(fault));
   };
   const content = () => [
     h('p', null, `The map had ${counted(size, 'key')} when the list was loaded.`),
     h('ul', { class: 'keys' }, entries.items.map(entryView)),
     entries.hasMore && button(`Next ${PAGE}`, showMore),
-    closeView(),
+    closeView(refreshButton()),
   ];
   openDialog(name, content, load);
 }

@@ -13,7 +13,7 @@ export const panel = {
   path: 'namespaces',
   isForOperators: true,
   facts: ({ bytes, commands }) => `${size(bytes)}, ${counted(commands, 'command')}`,
-  open: ({ name, bytes }, rights) =>
+  open: ({ name, bytes, commands }, rights) =>
     openDialog(name, () => [
       h('p', null, `The namespace held ${size(bytes)} when the list was loaded.`),
       closeView(
@@ -25,6 +25,7 @@ export const panel = {
             label: 'Type the name of the namespace to continue',
             action: 'Drop the namespace',
             path: `v1/namespaces/${encodeURIComponent(name)}`,
+            seen: { commands },
             done: 'The namespace was dropped.',
           }),
       ),

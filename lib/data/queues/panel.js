@@ -1,15 +1,23 @@
 import { act } from '../../server/ui/page/actions.js';
 import { asText, Refused } from '../../server/ui/page/api.js';
-import { confirmedButton, removeButton } from '../../server/ui/page/confirmation.js';
+import { askAndChange, confirmedButton, removeButton } from '../../server/ui/page/confirmation.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, duration, moment, jsonTokens, shortened } from '../../server/ui/page/format.js';
+import {
+  count,
+  counted,
+  duration,
+  moment,
+  jsonTokens,
+  shortened,
+  visible,
+} from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
 import { readFirst } from '../../server/ui/page/paging.js';
 import { diagnose } from '../../server/ui/page/queues/diagnosis.js';
 import { askQueue, jobsWere, LONG, openFailures } from '../../server/ui/page/queues/failures.js';
 import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
-import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
+import { button, buttons, field, form, readOnlyView } from '../../server/ui/page/widgets.js';
 
 /** @import { Content } from '../../server/ui/page/element.js' */
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -46,6 +54,11 @@ const OUTCOMES = {
 const PAGE = 20;
 const NOTHING = { items: [], hasMore: false };
 const MAX_PROGRESS_SHOWN = 80;
+
+/** @param {Queue} queue */
+function jobsIn(queue) {
+  return STATES.reduce((sum, [state]) => sum + queue[state], 0);
+}
 
 /** @param {Queue} queue */
 function facts(queue) {
@@ -112,6 +125,7 @@ function openQueue({ name, namespace }, rights, linked) {
   let chosen = null;
   /** @type {Found | null} */
   let found = null;
+  let isRemoved = false;
 
   const want = (/** @type {Partial<typeof wanted>} */ more) => {
     Object.assign(wanted, more);
@@ -172,7 +186,8 @@ function openQueue({ name, namespace }, rights, linked) {
     [page, groups, diagnosis] = answers;
     [queue, shown, oldestMs] = [counts, state, answers[3].jobs[0]?.pushedMs];
   };
-  const post = (/** @type {string} */ part, body = {}) => ask(part, { ...LONG, method: 'POST', body });
+  const post = (/** @type {string} */ part, body = {}, /** @type {object | undefined} */ seen = undefined) =>
+    ask(part, { ...LONG, method: 'POST', body, seen });
   /**
    * @param {string} text
    * @param {Parameters<typeof post>} request
@@ -193,9 +208,33 @@ function openQueue({ name, namespace }, rights, linked) {
         action: `${verb} job ${id} permanently`,
         done: `Job ${id} was ${isRunning ? 'cancelled' : 'discarded'}.`,
       },
-      () => (isRunning ? post('cancel', { id }) : ask(`jobs/${id}`, { method: 'DELETE' })),
+      async () => {
+        const seen = { state };
+        await (isRunning ? post('cancel', { id }, seen) : ask(`jobs/${id}`, { method: 'DELETE', seen }));
+        isRemoved = Boolean(jobId);
+      },
       { 'aria-label': `${verb} job ${id}` },
     );
+  };
+
+  /** The confirmation needs the time of the latest failure, for which the node reads all failed jobs. */
+  const discardFailed = async () => {
+    /** @type {{ reasons: { jobs: number, lastFailedMs: number }[], otherJobs: number }} */
+    const { reasons, otherJobs } = await ask('failed/reasons', LONG);
+    const seen = {
+      jobs: reasons.reduce((sum, { jobs }) => sum + jobs, otherJobs),
+      lastFailedMs: Math.max(0, ...reasons.map(({ lastFailedMs }) => lastFailedMs)),
+    };
+    askAndChange(
+      {
+        ...confirmation,
+        title: `Discard ${counted(seen.jobs, 'failed job')} of ${name}`,
+        warning: 'Discarded jobs cannot be recovered.',
+        action: 'Discard the jobs',
+      },
+      async () => jobsWere((await ask('failed', { ...LONG, method: 'DELETE', seen })).discarded, 'discarded'),
+    );
+    return null;
   };
 
   const jobView = (/** @type {Job} */ job) => {
@@ -280,9 +319,13 @@ function openQueue({ name, namespace }, rights, linked) {
       ? h(
           'p',
           { role: 'status' },
-          'No job was found. The job may have completed. To keep completed jobs for a day, push them with ',
-          h('code', null, '{ keepResultMs: 86_400_000 }'),
-          '.',
+          isRemoved
+            ? 'You have removed this job.'
+            : [
+                'No job was found. It may have completed, or have been discarded. To keep completed jobs for a day, push them with ',
+                h('code', null, '{ keepResultMs: 86_400_000 }'),
+                '.',
+              ],
         )
       : h('ul', { class: 'names jobs', 'aria-labelledby': 'found' }, jobs.map(jobView)),
     hasMore && buttons(moreJobs()),
@@ -294,7 +337,7 @@ function openQueue({ name, namespace }, rights, linked) {
     return h(
       'li',
       { key: group.name },
-      button(h('bdi', null, group.name), () => wantSearch({ text: group.name, fields: ['group'] }), {
+      button(h('bdi', null, visible(group.name)), () => wantSearch({ text: group.name, fields: ['group'] }), {
         class: 'plain',
       }),
       h('span', null, groupText(group)),
@@ -304,7 +347,7 @@ function openQueue({ name, namespace }, rights, linked) {
   };
 
   const confirmation = { expected: name, label: 'Type the name of the queue to continue' };
-  const queueView = (/** @type {Settings} */ settings) => [
+  const queueView = (/** @type {Queue} */ counts, /** @type {Settings} */ settings) => [
     h('div', { hidden: !diagnosis }, diagnosis),
     h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
     h('p', { class: 'small' }, settingsText(settings)),
@@ -329,20 +372,14 @@ function openQueue({ name, namespace }, rights, linked) {
             ),
           mayWrite &&
             shown === 'failed' && [
-              action('Retry all failed jobs', ['failed/retry'], ({ retried }) =>
+              action('Retry all failed jobs', ['failed/retry', {}, { jobs: counts.failed }], ({ retried }) =>
                 jobsWere(retried, 'retried'),
               ),
-              removeButton('Discard all failed jobs …', {
-                ...confirmation,
-                title: `Discard the failed jobs of ${name}`,
-                warning: 'Discarded jobs cannot be recovered.',
-                action: 'Discard the jobs',
-                path: pathOf('/failed'),
-                done: 'The failed jobs were discarded.',
-              }),
+              button('Discard all failed jobs …', () => act(discardFailed)),
             ],
         ),
       ],
+    readOnlyView(mayWrite),
     groups.items.length > 0 && [
       h('h3', { id: 'groups' }, 'Groups'),
       h('ul', { class: 'names groups', 'aria-labelledby': 'groups' }, groups.items.map(groupItem)),
@@ -353,9 +390,10 @@ function openQueue({ name, namespace }, rights, linked) {
         removeButton('Drop this queue …', {
           ...confirmation,
           title: `Drop ${name}`,
-          warning: 'The queue and all its jobs and schedules will be deleted permanently.',
+          warning: `The queue, its ${counted(jobsIn(counts), 'job')} and its schedules will be deleted permanently.`,
           action: 'Drop the queue',
           path: pathOf(''),
+          seen: { jobs: jobsIn(counts), failed: counts.failed },
           done: 'The queue was dropped.',
         }),
       refreshButton(),
@@ -363,9 +401,18 @@ function openQueue({ name, namespace }, rights, linked) {
   ];
   const parent = { title: name, link: linkTo(sought ? { find: sought } : {}) };
   const missingView = () => [h('p', null, 'This queue does not exist.'), buttons(refreshButton())];
-  const jobPageView = () => [found !== null && foundView(found), buttons(refreshButton())];
+  const jobPageView = () => [
+    found !== null && foundView(found),
+    readOnlyView(mayWrite),
+    buttons(refreshButton()),
+  ];
   if (jobId) openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, jobPageView, loadJobs);
-  else openPage(parent, () => (queue === null ? missingView() : queue && queueView(queue.settings)), load);
+  else
+    openPage(
+      parent,
+      () => (queue === null ? missingView() : queue && queueView(queue, queue.settings)),
+      load,
+    );
 }
 
 /**

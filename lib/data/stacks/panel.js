@@ -12,10 +12,11 @@ import { rangePath, valuesIn } from '../../server/ui/page/stacks/stack-values.js
 import {
   foldTaken,
   isIncomplete,
+  mayHaveOtherValues,
   readStackWork,
   stackWorkView,
 } from '../../server/ui/page/stacks/stack-work.js';
-import { refreshButton } from '../../server/ui/page/views.js';
+import { reloadViews } from '../../server/ui/page/views.js';
 import { button, buttons, faultView } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -94,16 +95,23 @@ function openStack(name, rights) {
   const turnTo = async (/** @type {number} */ start, after = '') => {
     clearStackForm();
     await readPage(start, after);
+    if (fault === null) document.querySelector('dialog > .listed')?.scrollIntoView({ block: 'start' });
     // The message pushes the buttons down.
     document.querySelector('dialog > .fault + .buttons')?.scrollIntoView({ block: 'center' });
   };
+  let isFollowing = false;
   const load = async () => {
+    // A confirmation replaces this dialog, and "Do nothing" returns to it.
+    if (!isFollowing) {
+      isFollowing = true;
+      void followLog(onProgress, () => (isFollowing = document.getElementById(id) !== null));
+    }
     pile.invalidate();
     fault = null;
     await Promise.all([countWork(null), page !== null && readPage(0)]);
   };
   const pageView = (/** @type {Page} */ { start, values, next, readMs }) => [
-    h('p', { class: 'small' }, `Listed at ${time(readMs)}.`),
+    h('p', { class: 'small listed' }, `Listed at ${time(readMs)}.`),
     values.map((text, i) => [h('p', null, `Index ${count(start + i)}`), valueView(text)]),
     faultView(fault),
     buttons(
@@ -111,29 +119,39 @@ function openStack(name, rights) {
       next !== null && button('Next page', () => turnTo(start + values.length, next)),
     ),
   ];
+  const refresh = () => {
+    clearStackForm();
+    reloadViews();
+  };
+  const dropButton = (/** @type {number} */ size) => {
+    const rest =
+      work !== null && mayHaveOtherValues(work)
+        ? ' Values in progress and failed values are not deleted. A value in progress returns to this stack if its worker stops.'
+        : '';
+    return removeButton('Drop this stack …', {
+      title: `Drop ${name}`,
+      warning: `The stack and its ${counted(size, 'value')} will be deleted permanently.${rest}`,
+      expected: name,
+      label: 'Type the name of the stack to continue',
+      action: 'Drop the stack',
+      path: stackPath(name),
+      seen: { size },
+      done: `The stack was dropped.${rest}`,
+    });
+  };
   const id = `stack-dialog-${++openings}`;
   const content = () => [
-    h('div', { key: name, id }, stackForm('dialog-stack', pile.view(), { stack: name })),
+    h('div', { key: name, id }, stackForm('dialog-stack', pile, { stack: name })),
     h('div', null, work !== null && stackWorkView(work)),
     page === null && faultView(fault),
-    buttons(refreshButton(), page === null && button('Show all values', () => turnTo(0))),
-    page !== null && pageView(page),
-    closeView(
-      rights.includes('write') &&
-        pile.size !== null &&
-        removeButton('Drop this stack …', {
-          title: `Drop ${name}`,
-          warning: 'The stack and all its values will be deleted permanently.',
-          expected: name,
-          label: 'Type the name of the stack to continue',
-          action: 'Drop the stack',
-          path: stackPath(name),
-          done: 'The stack was dropped.',
-        }),
+    buttons(
+      button('Refresh', refresh, { key: 'refresh' }),
+      page === null && button('Show all values', () => turnTo(0)),
     ),
+    page !== null && pageView(page),
+    closeView(rights.includes('write') && typeof pile.size === 'number' && dropButton(pile.size)),
   ];
   openDialog(name, content, load);
-  void followLog(onProgress, () => document.getElementById(id) !== null);
 }
 
 /**

@@ -3,12 +3,13 @@ import { Refused } from '../../server/ui/page/api.js';
 import { confirmedButton } from '../../server/ui/page/confirmation.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, counted, indented, moment, shortened } from '../../server/ui/page/format.js';
+import { valueView } from '../../server/ui/page/names/names.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
 import { readFirst } from '../../server/ui/page/paging.js';
 import { diagnose } from '../../server/ui/page/queues/diagnosis.js';
 import { askQueue, openFailures } from '../../server/ui/page/queues/failures.js';
 import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
-import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
+import { button, buttons, field, form, readOnlyView } from '../../server/ui/page/widgets.js';
 
 /** @import { Content } from '../../server/ui/page/element.js' */
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -158,6 +159,10 @@ function openJob(queue, id, mayWrite) {
     action: 'Discard the job permanently',
     done: `Job ${id} was discarded.`,
   };
+  const discardButton = (/** @type {ShownJob} */ { state }) =>
+    confirmedButton('Discard …', discarding, () =>
+      askQueue(queue, path, { method: 'DELETE', seen: { state } }),
+    );
   const parent = { title: queue.name, link: pageLink('bullmq', queue) };
   openPage(
     { title: `Job ${id}`, link: pageLink('bullmq', queue, { job: id }), parent },
@@ -182,11 +187,10 @@ function openJob(queue, id, mayWrite) {
         textView('Log', job.logs.join('\n')),
         textView('Options', indented(job.options)),
       ],
+      job && readOnlyView(mayWrite),
       buttons(
         mayWrite && job?.state === 'failed' && button('Retry', retry),
-        mayWrite &&
-          job &&
-          confirmedButton('Discard …', discarding, () => askQueue(queue, path, { method: 'DELETE' })),
+        mayWrite && job && discardButton(job),
         refreshButton(),
       ),
     ],
@@ -208,7 +212,7 @@ function stacksIn(json) {
  * @param {string} text
  */
 function textView(title, text) {
-  return text !== '' && [h('h2', null, title), h('pre', { tabindex: '0', 'aria-label': title }, text)];
+  return text !== '' && [h('h2', null, title), valueView(text, title)];
 }
 
 /** @param {JobRow} job */

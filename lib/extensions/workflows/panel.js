@@ -1,8 +1,9 @@
 import { act } from '../../server/ui/page/actions.js';
-import { ask } from '../../server/ui/page/api.js';
+import { ask, Refused } from '../../server/ui/page/api.js';
 import { confirmedButton } from '../../server/ui/page/confirmation.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, counted, duration, indented, moment, shortened } from '../../server/ui/page/format.js';
+import { valueView as textView } from '../../server/ui/page/names/names.js';
 import { openPage, pageLink } from '../../server/ui/page/page.js';
 import { readFirst } from '../../server/ui/page/paging.js';
 import { refreshButton, reloadViews } from '../../server/ui/page/views.js';
@@ -202,7 +203,16 @@ function openRun(place, id) {
     wantedSteps += STEPS;
     reloadViews();
   };
-  const post = (/** @type {string} */ part) => askRuns(place, `${path}/${part}`, {}, 'POST');
+  /** The node changes only a run whose state still allows it, and otherwise answers with a flag that is false. */
+  const post = async (/** @type {string} */ part) => {
+    if (!Object.values(await askRuns(place, `${path}/${part}`, {}, 'POST')).includes(false)) return;
+    throw new Refused(
+      `Nothing was done, because the run ${id} has changed since it was shown.`,
+      409,
+      'CONFLICT',
+      false,
+    );
+  };
   const retry = () => act(() => post('retry').then(() => `The run ${id} was retried.`));
   const decision = (/** @type {keyof typeof DECISIONS} */ part) => {
     const { verb, warning, action, done } = DECISIONS[part];
@@ -404,6 +414,6 @@ function valueView(title, value) {
     'details',
     { open: json.length <= 10 * SHORT },
     h('summary', null, title),
-    h('pre', { tabindex: '0', 'aria-label': title }, indented(json)),
+    textView(indented(json), title),
   );
 }

@@ -1,7 +1,7 @@
 import { messageOf } from './api.js';
 import { h } from './element.js';
-import { pressedBox } from './gestures.js';
-import { redrawViews, reloadViews } from './views.js';
+import { holdPressed, pressedBox } from './gestures.js';
+import { redrawViews, viewsReloaded } from './views.js';
 import { button } from './widgets.js';
 
 /**
@@ -14,18 +14,19 @@ let message = null;
 /**
  * Changes something, says what was done or why it failed, and reloads the views. A failure often means that they are old.
  *
- * @param {() => Promise<string>} request resolves to what was done
+ * @param {() => Promise<string | null>} request resolves to what was done; null if it has only opened a confirmation
  */
 export async function act(request) {
   const box = pressedBox();
+  const release = holdPressed();
   message = { text: 'Working …', isFault: false, box };
   redrawViews();
   message = await request().then(
-    (text) => ({ text, isFault: false, box }),
+    (text) => (text === null ? null : { text, isFault: false, box }),
     (error) => ({ text: messageOf(error), isFault: true, box }),
   );
   redrawViews();
-  reloadViews();
+  await viewsReloaded().finally(release);
 }
 
 export function clearMessage() {

@@ -14,6 +14,9 @@ export class Refused extends Error {
   }
 }
 
+/** The event that the window gets when a request is refused for its login. */
+export const UNAUTHENTICATED = 'unauthenticated';
+
 /** Returns JSON text without parsing it, because a number may have more digits than JavaScript keeps. */
 export const asText = (/** @type {string} */ text) => text;
 
@@ -31,13 +34,14 @@ const LARGE_RESPONSE_BYTES = 4 * 2 ** 20;
  * something in front.
  *
  * @param {string} path such as `v1/members`
- * @param {{ method?: string, body?: object, idempotencyKey?: string, timeoutMs?: number, read?: (text: string) => unknown, cut?: Cut }} [options]
+ * @param {{ method?: string, body?: object, seen?: object | undefined, idempotencyKey?: string, timeoutMs?: number, read?: (text: string) => unknown, cut?: Cut }} [options]
+ * `seen` has the facts that the user has decided on. The node refuses the request if one of them has changed.
  * @returns {Promise<any>} undefined if the answer is empty
  * @throws {Refused}
  */
 export async function ask(
   path,
-  { method = 'GET', body, idempotencyKey, timeoutMs = 10_000, read = JSON.parse, cut } = {},
+  { method = 'GET', body, seen, idempotencyKey, timeoutMs = 10_000, read = JSON.parse, cut } = {},
 ) {
   // Browsers resolve these even if they are escaped: discarding `queues/./failed` would drop the queue named "failed".
   if (/\/\.\.?(\/|$)/.test(path.split('?')[0] ?? ''))
@@ -47,12 +51,14 @@ export async function ask(
       'BAD_OPTION',
       false,
     );
+  const url = new URL(`../${path}`, location.href);
+  if (seen !== undefined) url.searchParams.set('seen', JSON.stringify(seen));
   /** @type {Response} */
   let answer;
   /** @type {string} */
   let text;
   try {
-    answer = await fetch(new URL(`../${path}`, location.href), {
+    answer = await fetch(url, {
       method,
       credentials: 'same-origin',
       cache: 'no-store',
@@ -71,6 +77,7 @@ export async function ask(
   if (answer.redirected && answer.headers.get('content-type')?.startsWith('text/html') === true)
     throw new Refused('Your session has expired.', 401, 'UNAUTHORIZED', false);
   if (answer.ok) return text === '' ? undefined : read(text);
+  if (answer.status === 401 && path !== 'ui/session') dispatchEvent(new Event(UNAUTHENTICATED));
   const { code, message, outcome } = errorOf(text);
   throw new Refused(message, answer.status, code, method !== 'GET' && outcome !== 'not_applied');
 }

@@ -1,5 +1,5 @@
 import { ask, messageOf } from './api.js';
-import { closeDialog, closeView, openDialog, openEnd, updateDialog } from './dialog.js';
+import { closeDialog, closeView, openDialog, openEnd, updateDialog, wayBack } from './dialog.js';
 import { h } from './element.js';
 import { reloadViews } from './views.js';
 import { button, buttons, faultView, field, form } from './widgets.js';
@@ -23,8 +23,13 @@ const typable = (/** @type {string} */ text) => text.replace(/\s+/g, ' ').trim()
  *
  * @param {Confirmation} confirmation
  * @param {() => unknown} onConfirm called once; replaces the dialog when it is done
+ * @param {() => void} [onCancel]
  */
-export function openConfirmation({ title, warning, action, expected, label = '' }, onConfirm) {
+export function openConfirmation(
+  { title, warning, action, expected, label = '' },
+  onConfirm,
+  onCancel = closeDialog,
+) {
   let isBusy = false;
   let typed = '';
   const isReady = () => !isBusy && typable(typed) === typable(expected ?? '');
@@ -45,7 +50,7 @@ export function openConfirmation({ title, warning, action, expected, label = '' 
       onSubmit,
       expected !== undefined && field('confirm', label, { oninput }),
       buttons(
-        button('Do nothing', closeDialog, { disabled: isBusy }),
+        button('Do nothing', onCancel, { disabled: isBusy }),
         h('button', { class: 'danger', disabled: !isReady() }, isBusy ? 'Working …' : action),
       ),
     ),
@@ -61,25 +66,36 @@ export function openConfirmation({ title, warning, action, expected, label = '' 
  * @param {Readonly<Record<string, unknown>>} [props]
  */
 export function confirmedButton(text, confirmation, request, props) {
+  return button(text, () => askAndChange(confirmation, () => request().then(() => confirmation.done)), props);
+}
+
+/**
+ * Asks, makes the change, and says what was done.
+ *
+ * @param {Confirmation} confirmation
+ * @param {() => Promise<string>} request resolves to what was done
+ */
+export function askAndChange(confirmation, request) {
   const onConfirm = async () => {
     try {
-      await request();
-      openEnd(confirmation.title, confirmation.done);
+      openEnd(confirmation.title, await request());
     } catch (error) {
       const fault = messageOf(error);
       openDialog(confirmation.title, () => [faultView(fault), closeView()]);
     }
     reloadViews();
   };
-  return button(text, () => openConfirmation(confirmation, onConfirm), props);
+  openConfirmation(confirmation, onConfirm, wayBack());
 }
 
 /**
- * A `confirmedButton` that sends a DELETE request to `path`.
+ * A `confirmedButton` that sends a DELETE request to `path`. `seen` has the facts that the confirmation states: see `ask`.
  *
  * @param {string} text
- * @param {Confirmation & { done: string, path: string }} confirmation
+ * @param {Confirmation & { done: string, path: string, seen: object }} confirmation
  */
 export function removeButton(text, confirmation) {
-  return confirmedButton(text, confirmation, () => ask(confirmation.path, { method: 'DELETE' }));
+  return confirmedButton(text, confirmation, () =>
+    ask(confirmation.path, { method: 'DELETE', seen: confirmation.seen }),
+  );
 }

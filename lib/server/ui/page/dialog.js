@@ -1,5 +1,6 @@
 import { clearMessage, messageView } from './actions.js';
 import { h, render } from './element.js';
+import { visible } from './format.js';
 import { closeLayer, isOpen, reloadViews, View } from './views.js';
 import { button, buttons } from './widgets.js';
 
@@ -13,6 +14,8 @@ const element = /** @type {HTMLDialogElement} */ (document.querySelector('dialog
 
 /** @type {(() => Content) | null} */
 let shown = null;
+/** Opens the latest dialog again. */
+let reopen = closeDialog;
 
 /**
  * Opens the dialog, or replaces its content.
@@ -22,8 +25,9 @@ let shown = null;
  * @param {() => Promise<void>} [load] reads what the dialog shows, now and at each `reloadViews`
  */
 export function openDialog(title, content, load) {
+  reopen = () => openDialog(title, content, load);
   const view = new View('dialog', updateDialog, load);
-  shown = () => [h('h2', { id: 'dialog-title' }, title), view.markView(), content(), messageView()];
+  shown = () => [h('h2', { id: 'dialog-title' }, visible(title)), view.markView(), content(), messageView()];
   render(element);
   clearMessage();
   if (element.open) /** @type {HTMLElement | null} */ (element.querySelector('input, button'))?.focus();
@@ -39,6 +43,11 @@ export function openDialog(title, content, load) {
  */
 export function openEnd(title, text) {
   openDialog(title, () => [h('p', { role: 'status' }, text), closeView()]);
+}
+
+/** Returns a function that goes back to what is shown now: the open dialog, or none. */
+export function wayBack() {
+  return element.open ? reopen : closeDialog;
 }
 
 /** Updates the content of the dialog. */

@@ -104,16 +104,16 @@ export function* jsonTokens(json) {
   }
 }
 
-const MAX_SHOWN = 20_000;
+/** Only this many characters of a value are indented, and shown at first. */
+export const MAX_SHOWN = 20_000;
 const MAX_INDENTS = 20;
 
 /**
  * Indents the beginning of a JSON text. It is not parsed, because a number may have more digits than JavaScript keeps.
  *
  * @param {string} json without white space
- * @param {number} [maxShown] the number of characters after which the text is cut
  */
-export function indented(json, maxShown = MAX_SHOWN) {
+export function indented(json) {
   let depth = 0;
   const line = () => `\n${'  '.repeat(Math.max(0, Math.min(depth, MAX_INDENTS)))}`;
   const text = json.slice(0, MAX_SHOWN).replace(/"[^"\\]*(?:\\.[^"\\]*)*"?|\{\}|\[\]|[[\]{},:]/g, (token) => {
@@ -122,7 +122,14 @@ export function indented(json, maxShown = MAX_SHOWN) {
     else if (token !== ',') return token === ':' ? ': ' : token;
     return token + line();
   });
-  const shown = text + json.slice(MAX_SHOWN, maxShown);
-  const more = json.length - maxShown;
-  return more <= 0 ? shown : `${shown} … and ${count(more)} more characters`;
+  return text + json.slice(MAX_SHOWN);
+}
+
+/**
+ * Quotes a name that would otherwise be invisible, or look like another one.
+ *
+ * @param {string} name
+ */
+export function visible(name) {
+  return /^\s|\s$|^\p{C}*$/u.test(name) ? JSON.stringify(name) : name;
 }

@@ -8,13 +8,42 @@ const REPEAT_PIXELS = 12;
 /**
  * The latest click that was passed on, if it pressed a button or link.
  *
- * @type {{ event: MouseEvent, box: DOMRect } | null}
+ * @type {{ event: MouseEvent, box: DOMRect, control: Element } | null}
  */
 let pressed = null;
 
 /** Returns where the latest button was in the window when it was pressed. */
 export function pressedBox() {
   return pressed?.box;
+}
+
+/**
+ * The buttons whose actions have not ended.
+ *
+ * @type {WeakSet<Element>}
+ */
+const held = new WeakSet();
+
+/**
+ * Ignores further presses of the latest button until the returned function is called. If the button is gone by then,
+ * the focus moves to what contained it, so that the keyboard continues from there.
+ */
+export function holdPressed() {
+  const control = pressed?.control;
+  if (control === undefined) return () => undefined;
+  /** @type {HTMLElement[]} */
+  const around = [];
+  for (let each = control.parentElement; each !== null; each = each.parentElement) around.push(each);
+  held.add(control);
+  control.setAttribute('aria-disabled', 'true');
+  return () => {
+    held.delete(control);
+    control.removeAttribute('aria-disabled');
+    if (control.isConnected || document.activeElement !== document.body) return;
+    const container = around.find(({ isConnected }) => isConnected);
+    container?.setAttribute('tabindex', '-1');
+    container?.focus({ preventScroll: true });
+  };
 }
 
 /** @param {MouseEvent} event */
@@ -29,13 +58,13 @@ function isRepeated({ detail, timeStamp, x, y }) {
 addEventListener(
   'click',
   (event) => {
-    if (isRepeated(event)) {
+    const control = event.target instanceof Element ? event.target.closest('button, a') : null;
+    if (isRepeated(event) || (control !== null && held.has(control))) {
       event.preventDefault();
       event.stopPropagation();
       return;
     }
-    const control = event.target instanceof Element ? event.target.closest('button, a') : null;
-    pressed = control && { event, box: control.getBoundingClientRect() };
+    pressed = control && { event, control, box: control.getBoundingClientRect() };
   },
   { capture: true },
 );

@@ -1,6 +1,6 @@
 import { clearMessage } from './actions.js';
 import { h, render } from './element.js';
-import { moment } from './format.js';
+import { moment, visible } from './format.js';
 import { closeLayer, View } from './views.js';
 
 /** @import { Content } from './element.js' */
@@ -25,10 +25,10 @@ export function openPage({ title, link, parent }, content, load) {
       'nav',
       { 'aria-label': 'Back to' },
       h('a', { href: '#' }, 'Overview'),
-      parent && [' / ', h('a', { href: parent.link }, h('bdi', null, parent.title))],
+      parent && [' / ', h('a', { href: parent.link }, h('bdi', null, visible(parent.title)))],
       view.loadedMs !== null && h('small', null, `As of ${moment(view.loadedMs, Date.now())}`),
     ),
-    h('h1', { tabindex: '-1' }, h('bdi', null, title)),
+    h('h1', { tabindex: '-1' }, h('bdi', null, visible(title))),
     view.markView(),
     content(),
   ];

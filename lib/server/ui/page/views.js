@@ -23,7 +23,8 @@ export class View {
   loadedMs = null;
   /** @type {string | null} */
   #fault = null;
-  #isLoading = false;
+  /** @type {Promise<void> | null} */
+  #loading = null;
   #isDue = false;
   #load;
 
@@ -43,13 +44,17 @@ export class View {
   /** Loads run one at a time, so that an old response cannot replace a newer one. */
   async reload() {
     this.#isDue = true;
-    if (this.#isLoading || this.#load === undefined) return;
-    this.#isLoading = true;
+    if (this.#load === undefined || ![...views.values()].includes(this)) return;
+    await (this.#loading ??= this.#loadWhileDue(this.#load));
+  }
+
+  /** @param {() => unknown} load */
+  async #loadWhileDue(load) {
     while (this.#isDue && [...views.values()].includes(this)) {
       this.#isDue = false;
       const startedMs = Date.now();
       try {
-        await this.#load();
+        await (async () => load())();
         this.loadedMs = startedMs;
         this.#fault = null;
       } catch (error) {
@@ -57,7 +62,7 @@ export class View {
       }
       this.draw();
     }
-    this.#isLoading = false;
+    this.#loading = null;
   }
 
   /** Says why the view is not current. The mark stays in the window while the view scrolls. */
@@ -75,6 +80,18 @@ export class View {
   }
 }
 
+/** Marks a part of the overview that is not polled, during an outage. */
+export function outageView() {
+  return (
+    outage !== null &&
+    h(
+      'div',
+      { key: 'mark', class: 'mark-old' },
+      h('p', null, h('b', null, 'These lists may be old. '), outage),
+    )
+  );
+}
+
 /** @param {Layer} layer */
 export function closeLayer(layer) {
   views.delete(layer);
@@ -87,7 +104,13 @@ export function isOpen(layer) {
 
 /** Reloads whatever is visible. This follows every change, and whatever uncovers a view. */
 export function reloadViews() {
-  for (const [layer, view] of views) if (layer !== 'overview' || !isOpen('page')) void view.reload();
+  void viewsReloaded();
+}
+
+/** Like `reloadViews`, and resolves when the views show the result. */
+export async function viewsReloaded() {
+  const visible = [...views].filter(([layer]) => layer !== 'overview' || !isOpen('page'));
+  await Promise.all(visible.map(([, view]) => view.reload()));
 }
 
 export function redrawViews() {

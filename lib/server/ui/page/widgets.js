@@ -47,6 +47,15 @@ export function buttons(...content) {
   return h('div', { class: 'buttons' }, content);
 }
 
+/**
+ * Says why buttons are missing.
+ *
+ * @param {boolean} mayWrite
+ */
+export function readOnlyView(mayWrite) {
+  return !mayWrite && h('p', { class: 'small' }, 'Retry and Discard require the permission "write".');
+}
+
 /** @param {string | null} fault */
 export function faultView(fault) {
   return fault !== null && h('p', { class: 'fault', role: 'alert' }, fault);

@@ -210,7 +210,7 @@ t.test(
     await click('Failed permanently');
     await click('Discard all failed jobs …');
     await confirm(dialog, 'imports', 'Discard the jobs');
-    await dialog.getByText('The failed jobs were discarded.').waitFor();
+    await dialog.getByText('1 job was discarded.').waitFor();
     t.match(await queue.status(), { waiting: 0, taken: 1, failed: 0 });
     t.strictSame(browser!.faults, []);
   },
@@ -286,7 +286,7 @@ t.test('a removal says that it may have been done if a proxy answers for the nod
   await client.counter('proxied').add(1);
   const page = await open('writer');
   const dialog = await look(page, 'Counters', 'proxied');
-  await page.route('**/v1/counters/proxied', (route) =>
+  await page.route('**/v1/counters/proxied?*', (route) =>
     route.fulfill({ status: 504, json: { message: 'late' } }),
   );
   await dialog.getByRole('button', { name: 'Reset …' }).click();

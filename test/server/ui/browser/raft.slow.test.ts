@@ -60,5 +60,6 @@ t.test('an uncommitted push is shown, and then overwritten', async (t) => {
   t.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'), 'the page fits a phone');
   await isolated.kill();
   await shows('#raft .others a', 'Node');
+  t.notOk((await page.locator('#raft .others a').allTextContents()).includes(`Node ${isolated.id}`));
   t.strictSame(browser!.faults, []);
 });

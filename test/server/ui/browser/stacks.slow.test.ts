@@ -54,7 +54,7 @@ async function press(place: Locator, name: string): Promise<string> {
   const newest = place.getByRole('list', { name: 'Results' }).getByRole('listitem').first();
   return until('a result', async () => {
     const text = (await newest.textContent()) ?? '';
-    return !text.includes('Waiting for the cluster') && text;
+    return !text.includes('Waiting for the cluster') && text.replace(/Read at [\d:]+\.$/, '');
   });
 }
 
@@ -135,13 +135,13 @@ t.test(
     await page.getByRole('list', { name: 'Stacks' }).getByText('1 value').waitFor();
     t.equal(held.length, 1, 'a double click sends one pop');
     t.strictSame(await popped(await openStack(page, 'pile')), ['"birch"']);
-    for (const [answer, left] of [
-      ['Do nothing', ['"birch"']],
-      ['Dismiss the value', []],
-    ] as const) {
-      await pressAndAnswer(button(dialog, 'Dismiss'), answer);
-      t.strictSame(await popped(await openStack(page, 'pile')), left);
-    }
+    await button(dialog, 'Dismiss').press('Enter');
+    await button(dialog, 'Do nothing').press('Enter');
+    t.strictSame(await popped(dialog), ['"birch"'], 'the dialog of the stack is back');
+    await client.stack('pile').push('elm');
+    await dialog.getByRole('figure').getByText('2 values').waitFor();
+    await pressAndAnswer(button(dialog, 'Dismiss'), 'Dismiss the value');
+    t.strictSame(await popped(await openStack(page, 'pile')), []);
     await page.close();
     t.strictSame(browser!.faults, []);
   },

@@ -1,6 +1,7 @@
 import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
-import { indented } from '../format.js';
+import { count, indented, MAX_SHOWN, visible } from '../format.js';
+import { redrawViews } from '../views.js';
 import { button, faultView } from '../widgets.js';
 
 /** @typedef {{ readonly name: string }} Named */
@@ -79,7 +80,7 @@ export class Names {
       return this.load(this.#prefix);
     };
     const itemView = (/** @type {Item} */ item) => {
-      const name = button(h('bdi', null, item.name), () => open(item, rights), { class: 'plain' });
+      const name = button(h('bdi', null, visible(item.name)), () => open(item, rights), { class: 'plain' });
       return h('li', { key: item.name }, name, h('span', null, facts(item)));
     };
     const labelled = { 'aria-labelledby': `${path}-title` };
@@ -138,15 +139,26 @@ function nullIfDenied(error) {
  *
  * @param {string} answer such as `{"value":…}`
  * @param {string} end the text that follows the value
- * @param {number} [maxShown] as for `indented`
  */
-export function valueOf(answer, end = '}', maxShown) {
+export function valueOf(answer, end = '}') {
   const name = '"value":';
   // Inside a string, quotation marks are preceded by a backslash, so this finds the field itself.
-  return indented(answer.slice(answer.indexOf(name) + name.length, answer.lastIndexOf(end)), maxShown);
+  return indented(answer.slice(answer.indexOf(name) + name.length, answer.lastIndexOf(end)));
 }
 
+/** The one long value that the user has asked to see whole. */
+let expanded = '';
+
 /** @param {string} value */
-export function valueView(value, label = 'Value') {
-  return h('pre', { tabindex: '0', 'aria-label': label }, value);
+export function valueView(value, label = 'Value', isWhole = value === expanded) {
+  const more = isWhole ? 0 : value.length - MAX_SHOWN;
+  const text = more > 0 ? `${value.slice(0, MAX_SHOWN)} … and ${count(more)} more characters` : value;
+  const expand = () => {
+    expanded = value;
+    redrawViews();
+  };
+  return [
+    h('pre', { tabindex: '0', 'aria-label': label }, text),
+    more > 0 && button('Show the whole value', expand),
+  ];
 }

@@ -1,18 +1,18 @@
 import { act } from '../actions.js';
-import { ask } from '../api.js';
+import { ask, messageOf, Refused } from '../api.js';
 import { openConfirmation } from '../confirmation.js';
-import { closeView, openDialog } from '../dialog.js';
+import { closeView, openDialog, wayBack } from '../dialog.js';
 import { h } from '../element.js';
 import { count, counted, shortened } from '../format.js';
 import { panels } from '../panels.js';
-import { button, buttons } from '../widgets.js';
+import { button, buttons, readOnlyView } from '../widgets.js';
 
 /** @import { QueueHealth } from '../../../../../protocol/client/work-list.ts' */
 /** @typedef {Pick<QueueHealth, 'type' | 'name' | 'namespace'>} Place */
 /**
  * Jobs with one kind of reason. The node chooses them by `pattern` if it can, and otherwise the page by their `ids`.
  *
- * @typedef {{ reason: string, jobs: number, readonly pattern?: string, readonly ids?: (number | string)[] }} FailureGroup
+ * @typedef {{ reason: string, jobs: number, readonly pattern?: string, readonly lastFailedMs?: number, readonly ids?: (number | string)[] }} FailureGroup
  */
 
 const MOST_JOBS = 1000;
@@ -82,21 +82,30 @@ export function openFailures(queue, mayWrite) {
   /**
    * @param {FailureGroup} group
    * @param {'retried' | 'discarded'} verb also the field of a response that has the number of jobs
-   * @param {(pattern: string) => Promise<any>} changeAll
+   * @param {(pattern: string, seen: object) => Promise<any>} changeAll
    * @param {(id: number | string) => Promise<unknown>} changeOne
    */
-  const change = ({ pattern, ids = [] }, verb, changeAll, changeOne) =>
+  const change = ({ pattern, jobs, lastFailedMs, ids = [] }, verb, changeAll, changeOne) =>
     act(async () => {
-      if (pattern !== undefined) return jobsWere((await changeAll(pattern))[verb], verb);
-      for (let at = 0; at < ids.length; at += AT_ONCE)
-        await Promise.all(ids.slice(at, at + AT_ONCE).map(changeOne));
-      return jobsWere(ids.length, verb);
+      if (pattern !== undefined)
+        return jobsWere((await changeAll(pattern, { jobs, lastFailedMs }))[verb], verb);
+      let done = 0;
+      while (done < ids.length) {
+        const results = await Promise.allSettled(ids.slice(done, done + AT_ONCE).map(changeOne));
+        const errors = results.flatMap((result) => (result.status === 'rejected' ? [result.reason] : []));
+        done += results.length - errors.length;
+        if (errors.length === 0) continue;
+        const text = `Only ${count(done)} of ${counted(ids.length, 'job')} could be ${verb}. For another one: ${messageOf(errors[0])}`;
+        throw done === 0 ? errors[0] : new Refused(text, 412, 'CONFLICT', false);
+      }
+      return jobsWere(done, verb);
     });
   const retry = (/** @type {FailureGroup} */ group) =>
     change(
       group,
       'retried',
-      (pattern) => askQueue(queue, 'failed/retry', { ...LONG, method: 'POST', body: { pattern } }),
+      (pattern, seen) =>
+        askQueue(queue, 'failed/retry', { ...LONG, method: 'POST', body: { pattern }, seen }),
       (id) => askQueue(queue, 'failed/retry', { method: 'POST', body: { id } }),
     );
   const reasonView = (/** @type {FailureGroup} */ { reason }) =>
@@ -115,11 +124,20 @@ export function openFailures(queue, mayWrite) {
         return change(
           group,
           'discarded',
-          (pattern) =>
-            askQueue(queue, `failed?pattern=${encodeURIComponent(pattern)}`, { ...LONG, method: 'DELETE' }),
-          (id) => askQueue(queue, `jobs/${encodeURIComponent(id)}`, { method: 'DELETE' }),
+          (pattern, seen) =>
+            askQueue(queue, `failed?pattern=${encodeURIComponent(pattern)}`, {
+              ...LONG,
+              method: 'DELETE',
+              seen,
+            }),
+          (id) =>
+            askQueue(queue, `jobs/${encodeURIComponent(id)}`, {
+              method: 'DELETE',
+              seen: { state: 'failed' },
+            }),
         );
       },
+      wayBack(),
     );
   const groupView = (/** @type {FailureGroup} */ group) =>
     h(
@@ -154,6 +172,7 @@ export function openFailures(queue, mayWrite) {
           { class: 'small' },
           `This summary covers ${counted(read, 'job')}.${hasReasons ? '' : ' Any further failed jobs appear after these are retried or discarded.'}`,
         ),
+      readOnlyView(mayWrite),
       closeView(),
     ];
   };

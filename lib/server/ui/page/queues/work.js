@@ -1,7 +1,7 @@
 import { act } from '../actions.js';
 import { ask, messageOf, Refused } from '../api.js';
 import { h } from '../element.js';
-import { count, counted, duration, moment, short } from '../format.js';
+import { count, counted, duration, moment, short, visible } from '../format.js';
 import { panels } from '../panels.js';
 import { symbolOf } from '../verdict.js';
 import { button, buttons, cardTable, cell, faultView, field } from '../widgets.js';
@@ -155,7 +155,7 @@ export class Work {
     const panel = panels.find(
       ({ path, follow }) => path === type && (namespace === undefined || follow !== undefined),
     );
-    const title = h('bdi', null, name);
+    const title = h('bdi', null, visible(name));
     const open = () => panel?.open({ name, namespace, ...jobs }, rights);
     const rate = (/** @type {keyof QueueHealth['totals']} */ total) => {
       const value = trend.perMinute(total);

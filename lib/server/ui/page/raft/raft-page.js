@@ -60,6 +60,7 @@ export function openRaftPage(session) {
   let fault = null;
   let isFrozen = false;
   let shownMs = 0;
+  let ownId = 0;
   let isPolling = false;
 
   clearStackForm();
@@ -87,13 +88,13 @@ export function openRaftPage(session) {
         null,
         faultView(fault),
         shown.length > 0 &&
-          (fault === null ? summaryView(shown) : session.isMounted !== true && otherPagesView(shown)),
+          (fault === null ? summaryView(shown) : session.isMounted !== true && otherPagesView(shown, ownId)),
       ),
       h(
         'div',
         { class: 'raft-live' },
         hasStacks &&
-          h('aside', null, h('h2', null, 'Stack'), stackForm(FORM_ID, pile.view(isFrozen), { onWrite })),
+          h('aside', null, h('h2', null, 'Stack'), stackForm(FORM_ID, pile, { isFrozen, onWrite })),
         h('div', null, shown.length > 0 && logsView()),
       ),
       shown.length > 0 && h('div', { class: 'raft-columns' }, timelineView(shown), guideView()),
@@ -110,6 +111,7 @@ export function openRaftPage(session) {
     isPolling = true;
     try {
       const own = await loadLog();
+      ownId = own.id;
       if (own.state === 'up') members = [own, ...own.peers].map(({ id }) => id).sort((a, b) => a - b);
       if (!isFrozen) pile.follow(enteredName(FORM_ID), own.state === 'up' ? own : null);
       const reports = await poller.poll(own, members);
@@ -149,12 +151,13 @@ function loadLog(id) {
  * Links to this page on each node, for when the node that served it has stopped.
  *
  * @param {readonly LogReport[]} reports
+ * @param {number} ownId
  */
-function otherPagesView(reports) {
+function otherPagesView(reports, ownId) {
   const peers = logsIn(reports).flatMap((log) => log.peers);
   const links = reports.map(({ id }) => {
     const page = pageOf(peers.find((peer) => peer.id === id) ?? { clientAddress: null });
-    return page !== null && h('a', { href: page + RAFT_LINK }, `Node ${id}`);
+    return id !== ownId && page !== null && h('a', { href: page + RAFT_LINK }, `Node ${id}`);
   });
   return h('p', { class: 'others' }, links);
 }

@@ -32,6 +32,8 @@ export class Pile {
   #readIndex = null;
   /** When the picture was last known to be current. */
   #currentMs = 0;
+  /** When the read of `#top` began. */
+  #askedMs = 0;
   /**
    * Why the cluster cannot be read.
    *
@@ -69,6 +71,19 @@ export class Pile {
   /** Null if the stack does not exist, and undefined if it has not been read. */
   get size() {
     return this.#top?.size;
+  }
+
+  /**
+   * Whether a read that began after `sinceMs` has found another size.
+   *
+   * @param {string} name
+   * @param {number} size
+   * @param {number} sinceMs
+   */
+  contradicts(name, size, sinceMs) {
+    return (
+      name === this.#name && this.#top !== null && this.#askedMs >= sinceMs && (this.#top.size ?? 0) !== size
+    );
   }
 
   /** Causes a read at the next call of `follow`. */
@@ -164,9 +179,11 @@ export class Pile {
     try {
       if (reader.hasLargeValues && (await this.#searchLog(index))) reader.expectChange();
       this.#searchedIndex = index;
+      const askedMs = Date.now();
       const top = await reader.read();
       if (reader !== this.#reader) return;
       this.#top = top;
+      this.#askedMs = askedMs;
       this.#currentMs = Date.now();
       this.#fault = null;
       this.#failures = 0;

@@ -9,6 +9,7 @@ import { asText, ask, Refused } from '../api.js';
  * @property {string} value the text to push
  * @property {string} key the idempotency key, which is the same for every attempt
  * @property {number} startedMs when the first attempt was sent
+ * @property {number} [doneMs] when the answer arrived
  * @property {'sent' | 'done' | 'failed' | 'unknown'} state `failed` is final, and `unknown` can be retried
  * @property {string | undefined} answer the JSON of a call that is done; undefined if the stack was empty
  * @property {Refused | null} error why the latest attempt failed
@@ -46,6 +47,12 @@ export class StackCalls {
    * @type {readonly Call[]}
    */
   all = [];
+  /**
+   * The latest write that was not sent, because another one was unresolved.
+   *
+   * @type {Pick<Call, 'operation' | 'value'> | null}
+   */
+  unsent = null;
   #update;
 
   /** @param {() => void} update called when a call has changed */
@@ -64,7 +71,11 @@ export class StackCalls {
    * @param {string} value
    */
   async start(operation, name, value) {
-    if (operation !== 'top' && this.isBlocked) return null;
+    if (operation !== 'top' && this.isBlocked) {
+      this.unsent = { operation, value };
+      this.#update();
+      return null;
+    }
     // The key is short because the Raft page shows it. `randomUUID` is also missing on a page opened over plain HTTP.
     const key = btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(9))));
     const startedMs = Date.now();
@@ -79,6 +90,7 @@ export class StackCalls {
   /** Removes the calls that need not be kept. */
   prune() {
     this.all = this.all.filter(mustKeep);
+    this.unsent = null;
   }
 
   /** @param {Call} call */
@@ -101,6 +113,7 @@ export class StackCalls {
     try {
       call.answer = await send(call);
       call.state = 'done';
+      call.doneMs = Date.now();
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       call.error = error;

@@ -1,6 +1,6 @@
 import { confirmedButton } from '../confirmation.js';
 import { h } from '../element.js';
-import { counted, time } from '../format.js';
+import { counted, shortened, time, visible } from '../format.js';
 import { valueOf, valueView } from '../names/names.js';
 import { redrawViews, reloadViews } from '../views.js';
 import { button, buttons, field, form } from '../widgets.js';
@@ -8,6 +8,7 @@ import { isUnresolved, mustKeep, StackCalls } from './stack-calls.js';
 
 /** @import { Content } from '../element.js' */
 /** @import { Session } from '../login.js' */
+/** @import { Pile } from './pile.js' */
 /** @import { Call } from './stack-calls.js' */
 
 /** How long the cluster retains an idempotency key at least. */
@@ -59,10 +60,10 @@ addEventListener('beforeunload', (event) => {
  * The buttons Push, Pop and Top, with the picture of the stack and their results.
  *
  * @param {string} id a prefix for the IDs of the fields
- * @param {Content} picture
- * @param {{ stack?: string, onWrite?: () => void }} options Without `stack`, the user enters a name.
+ * @param {Pile} pile
+ * @param {{ stack?: string, isFrozen?: boolean, onWrite?: () => void }} options Without `stack`, the user enters a name.
  */
-export function stackForm(id, picture, { stack, onWrite }) {
+export function stackForm(id, pile, { stack, isFrozen, onWrite }) {
   const obstacle = whyNoWrites();
   const start = async (/** @type {Call['operation']} */ operation) => {
     const [name, value] = ['name', 'value'].map(
@@ -94,10 +95,17 @@ export function stackForm(id, picture, { stack, onWrite }) {
         button('Top', () => start('top')),
       ),
       obstacle !== null && h('p', { class: 'small' }, obstacle),
+      calls.unsent !== null && h('p', { class: 'fault', role: 'alert' }, unsentText(calls.unsent)),
     ),
-    picture,
-    callsView(shown, stack),
+    pile.view(isFrozen),
+    callsView(shown, stack, pile),
   );
+}
+
+/** @param {Pick<Call, 'operation' | 'value'>} call */
+function unsentText({ operation, value }) {
+  const what = operation === 'push' ? `The push of ${JSON.stringify(shortened(value))}` : 'Your last pop';
+  return `${what} was not sent, because the command before it had no result yet.`;
 }
 
 /**
@@ -124,8 +132,9 @@ function whyNoWrites() {
 /**
  * @param {readonly Call[]} shown
  * @param {string} [stack] whose dialog shows the calls
+ * @param {Pile} [pile]
  */
-function callsView(shown, stack) {
+function callsView(shown, stack, pile) {
   const retry = async (/** @type {Call} */ call) => {
     call.retriedIn = stack;
     await calls.retry(call);
@@ -135,8 +144,8 @@ function callsView(shown, stack) {
     h(
       'li',
       { key: call.key },
-      h('p', null, h('b', null, TITLES[call.operation], h('bdi', null, call.name))),
-      resultView(call, () => retry(call)),
+      h('p', null, h('b', null, TITLES[call.operation], h('bdi', null, visible(call.name)))),
+      resultView(call, () => retry(call), pile),
     );
   return h(
     'ul',
@@ -148,9 +157,10 @@ function callsView(shown, stack) {
 /**
  * @param {Call} call
  * @param {() => unknown} retry
+ * @param {Pile} [pile]
  */
-function resultView(call, retry) {
-  const { operation, state, answer } = call;
+function resultView(call, retry, pile) {
+  const { operation, name, state, answer, doneMs = 0 } = call;
   const dismiss = async () => calls.dismiss(call);
   if (state === 'sent') return h('p', null, 'Waiting for the cluster …');
   if (state === 'failed') return errorView(call);
@@ -164,12 +174,17 @@ function resultView(call, retry) {
         `Retry sends the same idempotency key, so until ${time(call.startedMs + KEY_RETENTION_MS)} it cannot ${operation} twice.`,
       ),
     ]);
-  if (answer === undefined) return h('p', null, 'The stack is empty.');
-  if (operation === 'push')
-    return h('p', null, `The stack now has ${counted(JSON.parse(answer).size, 'value')}.`);
-  if (operation === 'top') return valueView(valueOf(answer));
+  if (answer === undefined || operation === 'push') {
+    const size = answer === undefined ? 0 : JSON.parse(answer).size;
+    const values = counted(size, 'value');
+    if (pile?.contradicts(name, size, doneMs) === true)
+      return h('p', null, `At ${time(doneMs)}, the stack ${size === 0 ? 'was empty' : `had ${values}`}.`);
+    return h('p', null, size === 0 ? 'The stack is empty.' : `The stack now has ${values}.`);
+  }
+  if (operation === 'top')
+    return [valueView(valueOf(answer)), h('p', { class: 'small' }, `Read at ${time(doneMs)}.`)];
   return [
-    valueView(valueOf(answer, '}', Infinity), 'Popped value'),
+    valueView(valueOf(answer), 'Popped value', true),
     h(
       'p',
       { class: 'small' },

@@ -115,6 +115,15 @@ function faultOf(error) {
   return { fault: error instanceof Refused && error.status === 403 ? DENIED : messageOf(error) };
 }
 
+/**
+ * Whether a stack may have values in progress or failed values. These are on stacks of their own, which a drop leaves.
+ *
+ * @param {StackWork} work
+ */
+export function mayHaveOtherValues({ taken, failed }) {
+  return [taken, failed].some((part) => 'fault' in part || part.items.some(({ size }) => size > 0));
+}
+
 /** @param {StackWork} work */
 export function stackWorkView({ readMs, workers, taken, failed }) {
   const link = (/** @type {Sized} */ stack) =>
