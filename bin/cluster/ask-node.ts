@@ -40,7 +40,7 @@ export class HttpAsker {
     { headers: given, body }: { readonly headers?: OutgoingHttpHeaders; readonly body?: object | undefined },
   ): Promise<AskedNode> {
     const { host, port } = parseAddress(address);
-    const { tls, token } = this.#settings;
+    const { tls, token, trustedNetwork } = this.#settings;
     const socket = tls === null ? dial('client', { host, port }) : await tls.dial({ host, port });
     // The request must get its socket while that is still connecting. Node refuses a connected socket with unread bytes,
     // such as the session tickets that follow a TLS handshake. Nothing is sent before `end`.
@@ -54,7 +54,7 @@ export class HttpAsker {
     try {
       await this.#untilWritable(socket, { host, port }, timeoutMs);
       // Otherwise others on the network could read the token.
-      const isPrivate = tls !== null || isLoopback(socket.remoteAddress ?? '');
+      const isPrivate = tls !== null || trustedNetwork === true || isLoopback(socket.remoteAddress ?? '');
       if (token !== null && isPrivate) request.setHeader('authorization', `Bearer ${await token()}`);
       else isWithheld = token !== null;
     } catch (error) {

@@ -141,3 +141,11 @@ export function pathOf(text: string, what: string): string {
     );
   return /^~(?:[/\\]|$)/.test(plain) ? path.join(homedir(), plain.slice(1)) : plain;
 }
+
+/** Parses the variable `name` of an option that has no value. */
+export function switchOf(text: string, name: string): boolean {
+  const word = unquoted(text).toLowerCase();
+  if (['1', 'true', 'yes', 'on'].includes(word)) return true;
+  if (['0', 'false', 'no', 'off'].includes(word)) return false;
+  throw new UsageError(`${name} must be true or false, not "${text}"`);
+}

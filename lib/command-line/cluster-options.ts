@@ -8,7 +8,9 @@ export interface ConnectionOptions {
   readonly addr?: string;
   readonly ca?: string;
   readonly certs?: string;
+  readonly tlsServerName?: string;
   readonly tokenFile?: string;
+  readonly trustedNetwork?: boolean;
   readonly namespace?: string;
 }
 
@@ -55,10 +57,15 @@ export function connectionOptions(command: Command): Command {
 }
 
 /** Returns the options with which a suggested command connects to the same cluster as this one. */
-export function connectionFlags({ addr, ca, certs, tokenFile }: ConnectionOptions): string[] {
-  return Object.entries({ '--addr': addr, '--ca': ca, '--certs': certs, '--token-file': tokenFile }).flatMap(
-    ([flag, value]) => (value === undefined ? [] : [flag, value]),
-  );
+export function connectionFlags(options: ConnectionOptions): string[] {
+  const flags = Object.entries({
+    '--addr': options.addr,
+    '--ca': options.ca,
+    '--certs': options.certs,
+    '--tls-server-name': options.tlsServerName,
+    '--token-file': options.tokenFile,
+  }).flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
+  return options.trustedNetwork === true ? [...flags, '--trusted-network'] : flags;
 }
 
 /** Adds the options for encrypted connections and logins. */
@@ -72,7 +79,15 @@ export function securityOptions(command: Command): Command {
       '--certs <dir>',
       'connect with TLS, using the client certificate and CA in this directory ($CORDWOOD_CERTS)',
     )
-    .option('--token-file <file>', 'log in with the token in this file ($CORDWOOD_TOKEN_FILE)');
+    .option(
+      '--tls-server-name <name>',
+      'connect with TLS, and expect this host name, as through a tunnel ($CORDWOOD_TLS_SERVER_NAME)',
+    )
+    .option('--token-file <file>', 'log in with the token in this file ($CORDWOOD_TOKEN_FILE)')
+    .option(
+      '--trusted-network',
+      'send the token to other hosts without TLS, too ($CORDWOOD_TRUSTED_NETWORK)',
+    );
 }
 
 /** Parses an idempotency key, for commander. */

@@ -1,6 +1,6 @@
 import type { ClientOptions } from '../client/options.ts';
 import { asksForTls, schemeOf, splitAddresses } from '../../protocol/address.ts';
-import { pathOf } from './arguments.ts';
+import { pathOf, switchOf } from './arguments.ts';
 import type { ConnectionOptions } from './cluster-options.ts';
 import { UsageError } from './exit-codes.ts';
 import { clientList, clusterAddresses } from './addresses.ts';
@@ -8,7 +8,10 @@ import { isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
 import { givenOf } from '../util/check-options.ts';
 
 /** The options that a client needs to connect: addresses, encryption and token. */
-export type ConnectOptions = Pick<ClientOptions, 'addresses' | 'tls' | 'token' | 'tokenFile' | 'namespace'>;
+export type ConnectOptions = Pick<
+  ClientOptions,
+  'addresses' | 'tls' | 'token' | 'tokenFile' | 'trustedNetwork' | 'namespace'
+>;
 
 /**
  * Returns the connection settings of a command: from its options, or from environment variables.
@@ -21,7 +24,13 @@ export function connectOptions(options: ConnectionOptions, target?: string): Con
   const namespace = options.namespace ?? variable('CORDWOOD_NAMESPACE');
   if (namespace !== undefined && !isNamespace(namespace))
     throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
-  return { addresses, ...tlsOf(options, named), ...tokenOf(options), ...givenOf({ namespace }) };
+  const trustedNetwork = options.trustedNetwork ?? switchIn('CORDWOOD_TRUSTED_NETWORK');
+  return {
+    addresses,
+    ...tlsOf(options, named),
+    ...tokenOf(options),
+    ...givenOf({ trustedNetwork, namespace }),
+  };
 }
 
 function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOptions, 'tls'> {
@@ -30,12 +39,13 @@ function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOption
   if (isPlain && list.some(asksForTls))
     throw new UsageError('the addresses mix http:// and https://: use one scheme for all');
   const { ca = pathIn('CORDWOOD_CA'), certs = pathIn('CORDWOOD_CERTS') } = options;
-  if (ca === undefined && certs === undefined) return list.some(asksForTls) ? { tls: true } : {};
+  const servername = options.tlsServerName ?? variable('CORDWOOD_TLS_SERVER_NAME');
+  if ((ca ?? certs ?? servername) === undefined) return list.some(asksForTls) ? { tls: true } : {};
   // The variables apply to all clusters, and this one may have no TLS.
-  if (!isPlain) return { tls: { ca, certs } };
-  if (options.ca === undefined && options.certs === undefined) return {};
+  if (!isPlain) return { tls: { ca, certs, ...givenOf({ servername }) } };
+  if ((options.ca ?? options.certs ?? options.tlsServerName) === undefined) return {};
   throw new UsageError(
-    '--ca and --certs are for encrypted connections: use https:// addresses, or omit these options',
+    '--tls-server-name, --ca and --certs are for encrypted connections: use https:// addresses, or omit these options',
   );
 }
 
@@ -51,6 +61,11 @@ function tokenOf({ tokenFile }: ConnectionOptions): Pick<ClientOptions, 'token' 
 function pathIn(name: string): string | undefined {
   const value = variable(name);
   return value === undefined ? undefined : pathOf(value, name);
+}
+
+function switchIn(name: string): boolean | undefined {
+  const value = variable(name);
+  return value === undefined ? undefined : switchOf(value, name);
 }
 
 function variable(name: string): string | undefined {

@@ -91,6 +91,8 @@ const OPTION_NAMES: readonly (readonly [RegExp, string])[] = [
   // The name must not be part of a path.
   [/(?<![\w./-])tls\.ca\b/g, '--ca'],
   [/(?<![\w./-])tls\.certs\b/g, '--certs'],
+  [/(?<![\w./-])tls\.servername\b/g, '--tls-server-name'],
+  [/\bset trustedNetwork\b/g, 'add --trusted-network'],
   [/\btokenFile\b/g, '--token-file'],
   [/\b(https:\/\/) (or|and) tls\b/g, '$1 $2 --ca'],
   [/\btrust the certificate in ca\.crt\b/g, "specify the cluster's ca.crt in --ca"],

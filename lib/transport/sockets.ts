@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, createServer, isIP, type LookupFunction, type Server, Socket } from 'node:net';
 import { connect as connectSecurely, type SecureContext, type TLSSocket } from 'node:tls';
 
-import type { Address } from '../../protocol/address.ts';
+import { type Address, comparableHost } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { canReadShared, intoReadBuffer } from './read-buffer.ts';
 import { skipChainConversion } from './tls/tls-socket.ts';
@@ -106,18 +106,18 @@ export function dial(kind: PortKind, destination: Destination, onBytes?: (bytes:
  */
 export function dialSecurely(
   kind: PortKind,
-  destination: Destination,
+  destination: Destination & { readonly servername?: string | undefined },
   secureContext: SecureContext,
   onBytes?: (bytes: Buffer) => void,
 ): TLSSocket {
-  const { host, port } = destination;
+  const { host, port, servername = host } = destination;
   const socket = connectSecurely({
     host,
     port,
     ...lookupOption(destination),
     secureContext,
     // Proxies in front of a node use this name to choose the node. An IP address is not allowed here.
-    ...(isIP(host) === 0 ? { servername: host } : {}),
+    ...(isIP(servername) === 0 ? { servername: comparableHost(servername) } : {}),
     rejectUnauthorized: false,
     checkServerIdentity: () => undefined,
     ...(onBytes === undefined ? {} : { onread: intoReadBuffer(onBytes) }),
@@ -148,6 +148,8 @@ export async function listen(kind: PortKind, { host, port }: Address): Promise<S
     await once(server, 'listening');
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
+    // `::` means all addresses, also where the kernel has no IPv6.
+    if (code === 'EAFNOSUPPORT' && host === '::') return listen(kind, { host: '0.0.0.0', port });
     const isPeer = kind === 'peer';
     if (code === 'EADDRINUSE') {
       const text = `${isPeer ? 'the peer address ' : ''}${host}:${port} is in use: stop the process that listens there, or choose another port`;

@@ -1,7 +1,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { isIP, type Socket } from 'node:net';
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
-import { isLoopback, parseAddress } from '../../../protocol/address.ts';
+import { comparableHost, isLoopback, parseAddress } from '../../../protocol/address.ts';
 import type { PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import { certificateNames, type CertificateNames } from '../certificates/certificate-names.ts';
 import type { CertificateStore } from '../certificates/certificate-store.ts';
@@ -249,7 +249,7 @@ function invalidText(leaf: X509Certificate, fault: string, judge: Judge, now: nu
 export function isFor(leaf: X509Certificate, host: string, wildcards = false): boolean {
   const found =
     isIP(host) === 0
-      ? leaf.checkHost(host, { subject: 'never', wildcards })
+      ? leaf.checkHost(comparableHost(host), { subject: 'never', wildcards })
       : leaf.checkIP(host.split('%')[0]!);
   return found !== undefined;
 }

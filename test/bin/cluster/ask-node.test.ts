@@ -67,4 +67,8 @@ await t.test('a refusal for lack of a token that was withheld says why it was', 
   t.match(await ask('/closed'), { problem: /^log in/ });
   t.match(await ask('/open', 'cw_good'), { answer: 1 });
   t.strictSame(tokens, ['Bearer cw_good', undefined, undefined, undefined]);
+  t.match(await ask('/closed', 'cw_good'), { problem: /or add --trusted-network if/ });
+  const trusting = new HttpAsker({ addresses: [address], token: 'cw_good', trustedNetwork: true });
+  await askNode(trusting, address, '/open', 30_000);
+  t.equal(tokens.at(-1), 'Bearer cw_good');
 });

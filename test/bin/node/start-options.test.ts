@@ -34,7 +34,14 @@ t.test('flags reach the options of the node and the server', async (t) => {
       '--lease-reads',
       '--trusted-network',
     ],
-    ...['--certs=c', '--peer-tls=require-all', '--client-cert=x', '--client-key=y', '--tls=require'],
+    ...[
+      '--certs=c',
+      '--peer-tls=require-all',
+      '--client-cert=x',
+      '--client-key=y',
+      '--tls=require',
+      '--tls-cluster=t',
+    ],
     ...['--auth=a', '--audit=f', '--audit-strict', '--statsd=h', '--statsd-tags', '--no-ui'],
     ...['--address-kb=3', '--http-idle-ms=1m', '--proxy-from=10.0.0.0/8', '--allow-host', 'p', 'q'],
   );
@@ -58,15 +65,27 @@ t.test('flags reach the options of the node and the server', async (t) => {
     audit: { file: 'f', strict: true },
     statsd: { address: 'h:8125', tags: true },
     limits: { bytesPerSecondPerAddress: 3072, keepAliveTimeoutMs: 60_000 },
-    tls: { certs: 'c', cert: 'x', key: 'y', clients: 'require' },
+    tls: { certs: 'c', cert: 'x', key: 'y', clients: 'require', cluster: 't' },
   });
 });
 
 t.test('a flag that needs another one is refused without it, unless it is switched off', async (t) => {
-  for (const flag of ['--audit-writes', '--statsd-prefix=a', '--client-key=k', '--tls=require'])
+  for (const flag of [
+    '--audit-writes',
+    '--statsd-prefix=a',
+    '--client-key=k',
+    '--tls=require',
+    '--tls-cluster=t',
+  ])
     t.throws(() => serverSettings(parsed(flag)), { name: 'UsageError' }, flag);
   const { audit, statsd } = serverSettings({ ...parsed(), auditWrites: false, statsdTags: false });
   t.strictSame([audit, statsd], [undefined, undefined]);
+});
+
+t.test('a host that no request could match is refused under the name of the flag', async (t) => {
+  t.throws(() => serverSettings(parsed('--allow-host=*.example')), {
+    message: /^--allow-host takes no wildcards/,
+  });
 });
 
 t.test('a default that the help names is that of the library', async (t) => {

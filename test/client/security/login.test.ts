@@ -122,4 +122,7 @@ t.test('a token is never sent where others could read it, and the errors say so'
   cluster.auth = 'optional';
   await t.rejects(Client.connect(options, open), { code, message }, 'nor does the client work without it');
   t.equal(cluster.node(1).seen(Kind.login).length, 0);
+  await using client = await Client.connect({ ...options, trustedNetwork: true }, open);
+  t.equal(await client.stack('s').push(1), 1);
+  t.equal(cluster.node(1).seen(Kind.login).length, 1, 'unless the network is trusted');
 });

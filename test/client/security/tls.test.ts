@@ -247,3 +247,32 @@ t.test('clients and nodes offer the post-quantum key exchange', async (t) => {
   await using client = await Client.connect({ addresses: cluster.addresses, tls: { ca } });
   t.equal(await client.stack('s').push(1), 1);
 });
+
+t.test('servername is requested and expected at the given addresses, and allowed at others', async (t) => {
+  const requested: string[] = [];
+  const SNICallback: TlsOptions['SNICallback'] = (name, done) => {
+    requested.push(name);
+    done(null);
+  };
+  const { addresses } = await clusterWith(t, { ...server({ hosts: ['db1.example'] }), SNICallback });
+  await t.rejects(Client.connect({ addresses, tls: { ca } }), { message: /not for 127.*tls\.servername/ });
+  await using client = await Client.connect({ addresses, tls: { ca, servername: 'DB1.example.' } });
+  t.equal(await client.stack('s').push(1), 1);
+  t.strictSame([...new Set(requested)], ['db1.example']);
+
+  const byAddress = (await clusterWith(t, server())).addresses;
+  const tls = { ca, servername: 'db1.example' };
+  await t.rejects(Client.connect({ addresses: byAddress, tls }), { message: /not for db1\.example:/ });
+  for (const announced of [...addresses, ...byAddress]) {
+    const socket = await new ClientTls(tls, ['tunnel.example:1']).dial(parseAddress(announced));
+    await once(socket, 'secureConnect');
+    t.notOk(socket.destroyed, announced);
+    socket.destroy();
+  }
+  for (const servername of ['', '10.0.0.1', 'db1.example:12380', '*.example'])
+    await t.rejects(
+      Client.connect({ addresses, tls: { ca, servername } }),
+      { code: 'BAD_OPTION' },
+      servername,
+    );
+});

@@ -53,12 +53,35 @@ t.test('a client port needs tokens or a trusted network', async (t) => {
   }
 });
 
+t.test('a client port with tokens needs a certificate, a proxy or a trusted network', async (t) => {
+  const node = await (await NodeCluster.start(t, 1)).leader();
+  const auth = new AuthFile(t);
+  auth.add('app', ['read']);
+  auth.write();
+  const options = { node, listen, auth: auth.path };
+  for (const none of [{}, { proxyFrom: [] }, { trustedNetwork: false }])
+    await t.rejects(
+      startServer({ ...options, ...none }),
+      refusal(/plaintext.*--certs.*--proxy-from.*--trusted-network/),
+    );
+  const { certificate: cert, key } = nodeCertificate();
+  for (const more of [
+    { tls: { cert, key } },
+    { proxyFrom: ['10.0.0.0/8'] },
+    { trustedNetwork: true },
+    { listen: { port: 0 } },
+  ]) {
+    await using server = await startServer({ ...options, ...more });
+    t.equal((await fetch(`http://127.0.0.1:${server.port}/v1/stacks`)).status, 401);
+  }
+});
+
 t.test('a reload does not open the port either', async (t) => {
   const node = await (await NodeCluster.start(t, 1)).leader();
   const auth = new AuthFile(t);
   auth.anonymous = ['read', 'write'];
   auth.write();
-  await using server = await startServer({ node, listen, auth: auth.path });
+  await using server = await startServer({ node, listen, auth: auth.path, proxyFrom: ['10.0.0.0/8'] });
   auth.anonymous = ['backup'];
   auth.write();
   t.match(await server.reload(), [{ files: 'identities', changed: false, fault: /gives backup to clients/ }]);

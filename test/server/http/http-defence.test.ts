@@ -169,7 +169,7 @@ t.test('on all addresses, a request without a token needs a name that the node k
   const status = { ...node.status(), clientAddress: 'db1.example:12380' };
   node.status = () => status;
   const options = { node, listen: { host: '0.0.0.0', port: 0 }, allowedHosts: ['cordwood.shop.svc'] };
-  for (const protection of [{ trustedNetwork: true }, { auth: auth.path }]) {
+  for (const protection of [{ trustedNetwork: true }, { auth: auth.path, proxyFrom: ['10.0.0.0/8'] }]) {
     await using server = await startServer({ ...options, ...protection });
     const statusOf = async (host: string, path = '/v1/stacks', more = {}): Promise<number> =>
       (await ask(server.port, path, { headers: { host, ...more } })).status;
@@ -178,6 +178,7 @@ t.test('on all addresses, a request without a token needs a name that the node k
       '[fd00::1]:1',
       'cordwood:12380',
       'DB1.example',
+      'db1.example.:12380',
       'cordwood.shop.svc',
     ])
       t.equal(await statusOf(host), 200, host);
@@ -189,4 +190,42 @@ t.test('on all addresses, a request without a token needs a name that the node k
     if ('auth' in protection)
       t.equal(await statusOf('other.example', '/v1/stacks', { authorization: `Bearer ${token}` }), 200);
   }
+});
+
+t.test('an allowed host works however it is written, or is refused', async (t) => {
+  const options = { node: new FakeNode(), listen: { port: 0 } };
+  const allowedHosts = [
+    'a.example,B.example',
+    'c.example:12380',
+    'https://d.example/ui/',
+    'e.example.',
+    'bücher.example',
+    '[FD00:0::1]:80',
+  ];
+  await using server = await startServer({ ...options, allowedHosts });
+  const statusOf = async (host: string): Promise<number> =>
+    (await ask(server.port, '/v1/stacks', { headers: { host, origin: `http://${host}` } })).status;
+  for (const host of [
+    'a.example.',
+    'b.example',
+    'c.example:443',
+    'd.example',
+    'e.example',
+    'xn--bcher-kva.example',
+    '[fd00::1]',
+  ])
+    t.equal(await statusOf(host), 200, host);
+  for (const host of ['x.a.example', 'example', 'a.example..']) t.not(await statusOf(host), 200, host);
+  for (const [entry, message] of [
+    ['*.example', /^allowedHosts takes no wildcards/],
+    ['.example', /^allowedHosts takes no wildcards/],
+    ['a.example,,b.example', /^allowedHosts must list host names/],
+    ['a.example;b.example', /^allowedHosts must list host names/],
+    ['https://ann:secret@a.example', /^allowedHosts must list host names(?!.*secret)/],
+  ] as const)
+    await t.rejects(
+      startServer({ ...options, allowedHosts: [entry] }),
+      { code: 'BAD_OPTION', message },
+      entry,
+    );
 });
