@@ -305,7 +305,7 @@ function newClusterOptions(command: Command, source: string): Command {
   return command
     .option('--cluster <list>', 'peer addresses host:port,… of the new nodes 1, 2, …')
     .addOption(
-      new Option('--cluster-name <name>', 'name of the new cluster (default: the name of the source)').env(
+      new Option('--cluster-name <cluster>', 'name of the new cluster (default: the name of the source)').env(
         'CORDWOOD_CLUSTER_NAME',
       ),
     )

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { startThreads } from '../../lib/log/thread/worker-thread.ts';
-import { showVariables, unusedVariables } from '../node/environment.ts';
+import { showVariables } from '../node/environment.ts';
 import { dataDirOf, type StartOptions, startOptions } from '../node/start-options.ts';
 import { fitV8ToLimit } from '../node/tune-v8.ts';
 
@@ -19,7 +19,7 @@ export function register(program: Command): void {
       fitV8ToLimit(options.maxMemoryMb);
       // The node's modules are loaded while its threads start.
       const { runNode } = await import('../node/run-node.ts');
-      process.exitCode = await runNode(options, unusedVariables(command));
+      process.exitCode = await runNode(options);
       // A log that is not being read must not keep the process alive.
       if (process.stderr.writableLength > 0) process.exit();
     });

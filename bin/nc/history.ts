@@ -4,6 +4,7 @@ import path from 'node:path';
 import { printError } from '../../lib/command-line/print.ts';
 import { messageOf } from '../../protocol/errors.ts';
 import { FIRST_WORDS } from './line-help.ts';
+import { variable } from '../../lib/command-line/variables.ts';
 
 export const MAX_HISTORY_LINES = 1000;
 const MAX_LINE_LENGTH = 2000;
@@ -17,7 +18,8 @@ export class History {
 
   constructor() {
     // A user without a home directory, as in some containers, makes `homedir` throw.
-    this.#use(() => (this.#file = process.env['CORDWOOD_HISTORY'] ?? path.join(homedir(), this.#file)));
+    const given = variable('CORDWOOD_HISTORY');
+    this.#use(() => (this.#file = given ?? path.join(homedir(), this.#file)));
   }
 
   /** Returns the saved lines, the newest first. */

@@ -20,27 +20,20 @@ import { RecoveryBar } from './recovery-bar.ts';
 import { StopSignals } from '../../lib/command-line/stop-signals.ts';
 import { Supervisor } from './supervisor.ts';
 
-const UNUSED = 'these environment variables are not settings of a node';
-
 /** With less, what a warm-up leaves to the garbage collector would take the room of a node's data. */
 const WARM_UP_MIB = 512;
 
 /** Placeholders for options that a node learns only later. */
 const BEFORE_ITS_NUMBER = { id: 1, join: false, peerAddress: undefined };
 
-/**
- * Runs a node until a signal, its supervisor or a fault ends it. Resolves to the exit status.
- *
- * @param unused environment variables that look like settings but are not
- */
-export async function runNode(given: StartOptions, unused: readonly string[] = []): Promise<number> {
+/** Runs a node until a signal, its supervisor or a fault ends it. Resolves to the exit status. */
+export async function runNode(given: StartOptions): Promise<number> {
   // The options are checked before anything begins.
   let options = given.id === AUTO ? { ...given, ...BEFORE_ITS_NUMBER } : (given as NumberedOptions);
   let settings = nodeSettings(options);
   const port = serverSettings(options);
   const log = createLog(options);
   const { logger, drained } = log;
-  if (unused.length > 0) logger.warn({ variables: unused.join(', ') }, UNUSED);
   const dataDir = dataDirOf(given);
   const supervisor = new Supervisor();
   const stop = stopRequest(supervisor, log);
@@ -83,10 +76,6 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
         { data: dataDir },
         `this node runs as root, and gives the files in its data directory to user ${owner}, who owns that directory`,
       );
-    if (unused.length > 0) {
-      const message = `${UNUSED}: ${unused.join(', ')}`;
-      node.addFindings(() => [{ topic: 'node', code: 'SETUP', severity: 'info', message }]);
-    }
     const failure = new Promise<Error>((resolve) => opened.onFailure((error) => resolve(error)));
     const listen = {
       ...port.listen,

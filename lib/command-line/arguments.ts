@@ -1,34 +1,37 @@
-import { existsSync } from 'node:fs';
-import { homedir } from 'node:os';
-import path from 'node:path';
-import type { Command } from 'commander';
-import { unquoted } from '../util/text.ts';
+import type { Command, Option } from 'commander';
+import { repeatedOption, unquoted } from '../util/text.ts';
 import { UsageError } from './exit-codes.ts';
+import { readSetting, typeOf } from './setting-types.ts';
 
 /*
  * Arguments often arrive in another form than the user meant: split at a space, still in quotes, empty because a variable
  * is not set, or with a `~` that no shell has replaced. `main.ts` repairs or refuses them before a command runs.
  */
 
-/** Options whose value is a comma-separated list. */
-const LISTS: ReadonlySet<string> = new Set([
-  '--cluster',
-  '--addr',
-  '--voters',
-  '--learners',
-  '--proxy-from',
-  '--rights',
-]);
+/** Returns the options of a command and of its subcommands, each with its command. */
+function optionsUnder(command: Command): (readonly [Option, Command])[] {
+  return [
+    ...command.options.map((option) => [option, command] as const),
+    ...command.commands.flatMap(optionsUnder),
+  ];
+}
+
+/** Returns the flags whose values are lists, in the command that `args` names. */
+export function listFlags(program: Command, args: readonly string[]): string[] {
+  const inner = program.commands.find((command) => command.name() === args[0]);
+  if (inner !== undefined) return listFlags(inner, args.slice(1));
+  return program.options.filter((option) => typeOf(option)?.isList === true).map(({ long }) => long!);
+}
 
 /**
  * Joins lists that were given in pieces: `--cluster a:1, b:2` arrives as two words, the first of which ends with a comma,
  * and `--cluster a:1 --cluster b:2` as two options, of which only the last would count. A node would then start a cluster
  * of its own.
  */
-export function joinLists(args: readonly string[]): string[] {
+export function joinLists(args: readonly string[], lists: readonly string[]): string[] {
   const end = args.indexOf('--');
   // What follows is for another program.
-  if (end >= 0) return [...joinLists(args.slice(0, end)), ...args.slice(end)];
+  if (end >= 0) return [...joinLists(args.slice(0, end), lists), ...args.slice(end)];
   const joined: string[] = [];
   /** Where in `joined` the value of each list is. */
   const places = new Map<string, number>();
@@ -37,7 +40,7 @@ export function joinLists(args: readonly string[]): string[] {
     const [flag = ''] = word.split('=', 1);
     const isApart = flag === word;
     let value = isApart ? args[i + 1] : word.slice(flag.length + 1);
-    if (!LISTS.has(flag) || value === undefined) {
+    if (!lists.includes(flag) || value === undefined) {
       joined.push(word);
       continue;
     }
@@ -59,7 +62,7 @@ export function joinLists(args: readonly string[]): string[] {
  * Lets numbers, choices and other options with their own parser be in quotes, unless the quotes are part of the value.
  */
 export function acceptQuotes(command: Command): void {
-  for (const option of command.options) {
+  for (const [option] of optionsUnder(command)) {
     const { parseArg } = option;
     if (parseArg === undefined) continue;
     option.argParser((text: string, previous: unknown): unknown => {
@@ -72,15 +75,22 @@ export function acceptQuotes(command: Command): void {
       }
     });
   }
-  for (const each of command.commands) acceptQuotes(each);
 }
 
-/** For these options, an empty text has a meaning: list from the beginning; a cluster without a name. */
-export const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
-  '--after',
-  '--cluster-name',
-  '--former-cluster-name',
-]);
+/** Refuses an option that is given twice with different values, of which only the last would count. */
+export function refuseRepeats(program: Command): void {
+  for (const [option, command] of optionsUnder(program)) {
+    if (!option.required || option.variadic || typeOf(option)?.isRepeatable === true) continue;
+    let first: string | undefined;
+    command.on(`option:${option.name()}`, (text: string) => {
+      // An empty part of a list has its own error.
+      if ((first ??= text) !== text && text.trim() !== '') throw new UsageError(repeatedOption(option.long!));
+    });
+  }
+}
+
+/** For this option, an empty text means: list from the beginning. */
+const AFTER = '--after';
 /**
  * The value of a stack may be an empty text, an empty prefix matches every name, and the arguments of another program
  * are not checked.
@@ -88,15 +98,21 @@ export const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
 const ARGUMENTS_MAY_BE_EMPTY: ReadonlySet<string> = new Set(['value', 'prefix', 'args', 'program']);
 
 /**
- * Refuses empty options and arguments before a command does anything. They come from variables that are not set: with
- * `--addr "$ADDR"`, a push would go to the cluster on the default ports, and with `--data "$DIR"`, a node would write
- * to the directory it was started in.
+ * Reads the options of a command by their types, and refuses empty options and arguments, before the command does anything. With
+ * `--data "$DIR"` and no such variable, a node would write to the directory that it was started in.
  */
-export function refuseEmpty(command: Command): void {
+export function readSettings(command: Command): void {
   for (const option of command.options) {
-    const flag = option.long ?? option.flags;
-    if (MAY_BE_EMPTY.has(flag) || !isEmpty(command.getOptionValue(option.attributeName()))) continue;
-    throw new UsageError(`${flag} is empty: give it a value, or leave it out`);
+    const [flag, name, type] = [option.long ?? option.flags, option.attributeName(), typeOf(option)];
+    const given: unknown = command.getOptionValue(name);
+    if (type !== undefined && typeof given === 'string')
+      command.setOptionValueWithSource(
+        name,
+        readSetting(type, given, flag),
+        command.getOptionValueSource(name),
+      );
+    else if (flag !== AFTER && isEmpty(given))
+      throw new UsageError(`${flag} is empty: give it a value, or leave it out`);
   }
   for (const [i, argument] of command.registeredArguments.entries()) {
     const name = argument.name();
@@ -108,44 +124,4 @@ export function refuseEmpty(command: Command): void {
 function isEmpty(value: unknown): boolean {
   if (Array.isArray(value)) return value.some(isEmpty);
   return typeof value === 'string' && value.trim() === '';
-}
-
-const IS_PATH = /<(?:dir|file)>$/;
-/** `$DATA`, `${DATA}`, `$(DATA)` and `%DATA%`. */
-const VARIABLE = /\$(?:[a-z_]\w*|\{\w+\}|\(\w+\))|%[a-z_]\w*%/i;
-
-/**
- * Converts the options of a command that are paths to the form that a shell would have passed. In `--data=~/data`, no
- * shell replaces the `~`, and in the settings files of containers and services, quotes are not removed. A node would
- * store its data in a directory with that name, and would find no data when it is started in another way.
- */
-export function readPaths(command: Command): void {
-  for (const option of command.options) {
-    const name = option.attributeName();
-    const given: unknown = command.getOptionValue(name);
-    if (!IS_PATH.test(option.flags) || typeof given !== 'string') continue;
-    const meant = pathOf(given, option.long!);
-    if (meant !== given) command.setOptionValueWithSource(name, meant, command.getOptionValueSource(name));
-  }
-}
-
-/** @param what the name of the option or variable, for the error */
-export function pathOf(text: string, what: string): string {
-  // A directory with data may really have this name.
-  if (existsSync(text)) return text;
-  const plain = unquoted(text);
-  const variable = VARIABLE.exec(plain)?.[0];
-  if (variable !== undefined && !existsSync(plain))
-    throw new UsageError(
-      `${what}: ${variable} was not expanded in "${plain}": specify the full path, or create the path first if you mean that literal name`,
-    );
-  return /^~(?:[/\\]|$)/.test(plain) ? path.join(homedir(), plain.slice(1)) : plain;
-}
-
-/** Parses the variable `name` of an option that has no value. */
-export function switchOf(text: string, name: string): boolean {
-  const word = unquoted(text).toLowerCase();
-  if (['1', 'true', 'yes', 'on'].includes(word)) return true;
-  if (['0', 'false', 'no', 'off'].includes(word)) return false;
-  throw new UsageError(`${name} must be true or false, not "${text}"`);
 }

@@ -1,6 +1,7 @@
 import type { ClientOptions } from '../client/options.ts';
 import { asksForTls, schemeOf, splitAddresses } from '../../protocol/address.ts';
-import { pathOf, switchOf } from './arguments.ts';
+import { switchOf } from './setting-types.ts';
+import { variable } from './variables.ts';
 import type { ConnectionOptions } from './cluster-options.ts';
 import { UsageError } from './exit-codes.ts';
 import { clientList, clusterAddresses } from './addresses.ts';
@@ -20,11 +21,14 @@ export type ConnectOptions = Pick<
  */
 export function connectOptions(options: ConnectionOptions, target?: string): ConnectOptions {
   const addresses = target === undefined ? clusterAddresses(options.addr) : clientList(target, 'host:port');
-  const named = target ?? options.addr ?? process.env['CORDWOOD_ADDR'] ?? '';
+  const named = target ?? options.addr ?? variable('CORDWOOD_ADDR') ?? '';
   const namespace = options.namespace ?? variable('CORDWOOD_NAMESPACE');
   if (namespace !== undefined && !isNamespace(namespace))
     throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
-  const trustedNetwork = options.trustedNetwork ?? switchIn('CORDWOOD_TRUSTED_NETWORK');
+  const trusted = variable('CORDWOOD_TRUSTED_NETWORK');
+  const trustedNetwork =
+    options.trustedNetwork ??
+    (trusted === undefined ? undefined : switchOf(trusted, 'CORDWOOD_TRUSTED_NETWORK'));
   return {
     addresses,
     ...tlsOf(options, named),
@@ -38,7 +42,7 @@ function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOption
   const isPlain = list.some((address) => schemeOf(address) === 'http');
   if (isPlain && list.some(asksForTls))
     throw new UsageError('the addresses mix http:// and https://: use one scheme for all');
-  const { ca = pathIn('CORDWOOD_CA'), certs = pathIn('CORDWOOD_CERTS') } = options;
+  const { ca = variable('CORDWOOD_CA'), certs = variable('CORDWOOD_CERTS') } = options;
   const servername = options.tlsServerName ?? variable('CORDWOOD_TLS_SERVER_NAME');
   if ((ca ?? certs ?? servername) === undefined) return list.some(asksForTls) ? { tls: true } : {};
   // The variables apply to all clusters, and this one may have no TLS.
@@ -52,24 +56,8 @@ function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOption
 function tokenOf({ tokenFile }: ConnectionOptions): Pick<ClientOptions, 'token' | 'tokenFile'> {
   if (tokenFile !== undefined) return { tokenFile };
   const token = variable('CORDWOOD_TOKEN');
-  const file = pathIn('CORDWOOD_TOKEN_FILE');
+  const file = variable('CORDWOOD_TOKEN_FILE');
   if (token !== undefined && file !== undefined)
     throw new UsageError('CORDWOOD_TOKEN and CORDWOOD_TOKEN_FILE are both set: unset one');
   return file === undefined ? { token } : { tokenFile: file };
-}
-
-function pathIn(name: string): string | undefined {
-  const value = variable(name);
-  return value === undefined ? undefined : pathOf(value, name);
-}
-
-function switchIn(name: string): boolean | undefined {
-  const value = variable(name);
-  return value === undefined ? undefined : switchOf(value, name);
-}
-
-function variable(name: string): string | undefined {
-  const value = process.env[name];
-  if (value?.trim() === '') throw new UsageError(`${name} is empty: give it a value, or unset it`);
-  return value;
 }

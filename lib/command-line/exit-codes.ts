@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { PATH_FAULTS } from '../log/disk/disk-error.ts';
 import { removedDirectory } from '../log/working-directory.ts';
+import { withoutSecrets } from '../util/secrets.ts';
 import { oneLine } from '../util/text.ts';
 import { CordwoodError, type ErrorCode, messageOf, type Outcome } from '../../protocol/errors.ts';
 import { withReason } from '../../protocol/refusal-reason.ts';
@@ -67,6 +68,11 @@ const NOTHING_LISTENS = /^no node [a-z ]+:(?: \S+ \(ECONNREFUSED\),?)+$/;
 
 /** Converts the error that ended a command to one line for stderr and an exit status. */
 export function describeFailure(error: unknown): { line: string; exitCode: ExitCode } {
+  const { line, exitCode } = failureOf(error);
+  return { line: withoutSecrets(line), exitCode };
+}
+
+function failureOf(error: unknown): { line: string; exitCode: ExitCode } {
   if (error instanceof UsageError) return { line: `cordwood: ${error.message}`, exitCode: ExitCode.usage };
   if (error instanceof NegativeAnswer) {
     return { line: `cordwood: ${error.code} ${error.message} (not_applied)`, exitCode: ExitCode.negative };

@@ -83,3 +83,8 @@ export function namedNodes(ids: readonly number[]): string {
 export function idsText(ids: readonly (number | string)[], most: number = 2000): string {
   return `${ids.slice(0, most).join(', ')}${ids.length > most ? ', …' : ''}`;
 }
+
+/** The message for an option that is given twice, although it takes one value. */
+export function repeatedOption(flag: string): string {
+  return `${flag} takes one value, but is given twice: remove one, or run the command once for each`;
+}

@@ -17,7 +17,7 @@ import { onlyReads } from '../../bin/main.ts';
 import { splitLines } from '../../bin/nc/converse.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-options.ts';
-import { joinLists } from '../../lib/command-line/arguments.ts';
+import { joinLists as joinGiven } from '../../lib/command-line/arguments.ts';
 import { oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import fc, { anyCharacter } from '../support/fast-check.ts';
@@ -115,6 +115,9 @@ t.test('text from outside never breaks a line or affects the terminal', async (t
   );
   t.equal(oneLine('a\n\u001b[31mb\u202e'), 'a\\n\\u001b[31mb\\u202e');
 });
+
+const joinLists = (args: string[]): string[] =>
+  joinGiven(args, ['--cluster', '--addr', '--proxy-from', '--rights', '--voters']);
 
 t.test('lists that are given as several options are joined', async (t) => {
   const start = ['start', '--cluster', 'a:1', '--id', '1', '--cluster', 'b:2', '--cluster=c:3'];

@@ -14,7 +14,7 @@ import { PROGRAM } from '../support/run-program.ts';
 const BYTES = 32 << 10;
 const COUNT = (Number(process.env['ROT_MIB'] ?? 48) * 2 ** 20) / BYTES;
 const LIMIT_MS = 900_000 + 5 * COUNT;
-const ARGS = ['--max-memory-mb', '128', '--election-timeout-ms', '3000'];
+const ARGS = ['--max-memory-mb', '200', '--election-timeout-ms', '3000'];
 const valueOf = (n: number): Buffer => Buffer.alloc(BYTES, `<${n}>`);
 const run = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
   promisify(execFile)(process.execPath, [PROGRAM, ...args]);

@@ -53,13 +53,15 @@ t.test('an empty option or argument is refused before anything is done', async (
 t.test('every option that takes a text is refused when it is empty', async (t) => {
   // Those that mean the same without it.
   const mayBeEmpty = ['--after', '--cluster-name'];
-  const { refuseEmpty } = await import('../../lib/command-line/arguments.ts');
+  const { readSettings } = await import('../../lib/command-line/arguments.ts');
   for (const flag of ['--anything', ...mayBeEmpty]) {
     const command = new Command('x').option(`${flag} <text>`).action(() => undefined);
     command.parse([flag, ''], { from: 'user' });
-    if (mayBeEmpty.includes(flag)) t.doesNotThrow(() => refuseEmpty(command));
+    if (mayBeEmpty.includes(flag)) t.doesNotThrow(() => readSettings(command));
     else
-      t.throws(() => refuseEmpty(command), { message: `${flag} is empty: give it a value, or leave it out` });
+      t.throws(() => readSettings(command), {
+        message: `${flag} is empty: give it a value, or leave it out`,
+      });
   }
 });
 

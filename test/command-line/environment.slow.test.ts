@@ -2,7 +2,7 @@ import { Command, type Option } from 'commander';
 import t from '../support/tap.ts';
 import { register } from '../../bin/commands/start.ts';
 import { readEnvironment, variableOf } from '../../bin/node/environment.ts';
-import { refuseEmpty } from '../../lib/command-line/arguments.ts';
+import { readSettings } from '../../lib/command-line/arguments.ts';
 import { cordwood } from '../support/run-program.ts';
 
 const NEEDED = { CORDWOOD_ID: '1', CORDWOOD_CLUSTER: '127.0.0.1:1', CORDWOOD_PORT: '5' };
@@ -24,7 +24,7 @@ function optionsFrom(
   const command = newCommand(print);
   readEnvironment(command, args, env);
   command.parse([...args], { from: 'user' });
-  refuseEmpty(command);
+  readSettings(command);
   return command.opts();
 }
 

@@ -5,8 +5,9 @@ import { homedir } from 'node:os';
 import path from 'node:path';
 import t from '../support/tap.ts';
 import { register } from '../../bin/commands/start.ts';
-import { readEnvironment, unusedVariables } from '../../bin/node/environment.ts';
-import { acceptQuotes, pathOf, readPaths } from '../../lib/command-line/arguments.ts';
+import { readEnvironment, readNodeSettings } from '../../bin/node/environment.ts';
+import { acceptQuotes, readSettings } from '../../lib/command-line/arguments.ts';
+import { pathOf } from '../../lib/command-line/setting-types.ts';
 import { testDir } from '../support/test-dir.ts';
 
 const PLAIN = { CORDWOOD_ID: '3', CORDWOOD_CLUSTER: 'a:1', CORDWOOD_PORT: '5' };
@@ -22,12 +23,19 @@ function optionsFrom(args: readonly string[], env: NodeJS.ProcessEnv = {}): Reco
   const command = newCommand();
   readEnvironment(command, args, env);
   command.parse([...args], { from: 'user' });
-  readPaths(command);
+  readNodeSettings(command);
+  readSettings(command);
   return command.opts();
 }
 
 t.test('quotes and spaces around a value make no difference', async (t) => {
-  const more = { CORDWOOD_LOG_LEVEL: 'warn', CORDWOOD_JOIN: 'true', CORDWOOD_DATA: '/no/such dir' };
+  const more = {
+    CORDWOOD_LOG_LEVEL: 'warn',
+    CORDWOOD_JOIN: 'true',
+    CORDWOOD_DATA: '/no/such dir',
+    CORDWOOD_BACKUP_TO: 's3://a/b?c=d',
+    CORDWOOD_STATSD_PREFIX: 'shop',
+  };
   const plain = optionsFrom([], { ...PLAIN, ...more });
   for (const [before, after] of [
     ['"', '"'],
@@ -39,12 +47,22 @@ t.test('quotes and spaces around a value make no difference', async (t) => {
       name,
       `${before}${value}${after}`,
     ]);
-    t.match(optionsFrom([], Object.fromEntries(quoted) as NodeJS.ProcessEnv), { ...plain, cluster: /a:1/ });
+    t.strictSame(optionsFrom([], Object.fromEntries(quoted) as NodeJS.ProcessEnv), plain);
   }
-  const args = ['--id="3"', '--cluster=a:1', "--port='5'", '--log-level="warn"', '--join'];
+  const args = [
+    '--id="3"',
+    '--cluster=a:1',
+    "--port='5'",
+    '--log-level="warn"',
+    '--join',
+    '--backup-to="s3://a/b?c=d"',
+    '--statsd-prefix= shop',
+  ];
   t.strictSame(optionsFrom([...args, '--data="/no/such dir"']), plain);
-  const name = optionsFrom([], { ...PLAIN, CORDWOOD_CLUSTER_NAME: '"a"' })['clusterName'];
-  t.equal(name, '"a"', 'the other nodes may have been started with it');
+  t.match(optionsFrom([], { ...PLAIN, CORDWOOD_CLUSTER_NAME: '"a"' }), {
+    clusterName: /^a$/,
+    writtenClusterName: '"a"',
+  });
 });
 
 t.test('a path is converted as in a shell', async (t) => {
@@ -64,16 +82,4 @@ t.test('an existing directory with such a name is used', async (t) => {
   mkdirSync(odd);
   t.ok(existsSync(odd));
   t.equal(pathOf(odd, '--data'), odd);
-});
-
-t.test('unknown variables that look like settings are reported', async (t) => {
-  const env = { ...PLAIN, CORDWOOD_DATA_DIR: '/data', CORDWOOD_ELECTION_TIMEOUT: '5', CORDWOOD_PEERS: 'a' };
-  const others = { CORDWOOD_ADDR: 'a', CORDWOOD_JOB_ID: '1', CORDWOOD_UI_SERVICE_HOST: 'a', HOME: '/' };
-  t.strictSame(unusedVariables(newCommand(), { ...env, ...others, CORDWOOD_PORT_1_TCP: 'a' }), [
-    'CORDWOOD_DATA_DIR (did you mean CORDWOOD_DATA?)',
-    'CORDWOOD_ELECTION_TIMEOUT (did you mean CORDWOOD_ELECTION_TIMEOUT_MS?)',
-    'CORDWOOD_PEERS',
-  ]);
-  t.strictSame(unusedVariables(newCommand(), { ...PLAIN, ...others }), []);
-  t.strictSame(unusedVariables(newCommand(), { ...env, CORDWOOD_SUPERVISED: '1' }), []);
 });

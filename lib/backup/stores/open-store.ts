@@ -21,7 +21,7 @@ export interface OpenStore {
 
 /** Whether `text` is a URL rather than a path. */
 export function isUrl(text: string): boolean {
-  return /^[a-z][a-z0-9+.-]+:\/\//i.test(text);
+  return text.includes('://');
 }
 
 /**

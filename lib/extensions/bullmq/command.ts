@@ -9,6 +9,9 @@ import {
 import { connectOptions } from '../../command-line/connect-options.ts';
 import { printError, printLine } from '../../command-line/print.ts';
 import { copyFromRedis, describeCopy } from './copy-from-redis.ts';
+import { variable } from '../../command-line/variables.ts';
+import { givenOf } from '../../util/check-options.ts';
+import { withoutSecrets } from '../../util/secrets.ts';
 
 /** Adds `cordwood bullmq copy`. */
 export function register(program: Command): void {
@@ -23,7 +26,10 @@ export function register(program: Command): void {
         'fails if any job cannot be copied. It requires the packages bullmq and ioredis.',
     )
     .argument('<queues...>', 'queue names; include all queues that are connected by flows')
-    .requiredOption('--redis <url>', 'URL of the source Redis server, such as redis://host:6379/0')
+    .requiredOption(
+      '--redis <redis-url>',
+      'URL of the source Redis server, such as redis://host:6379/0; its password is read from $REDISCLI_AUTH',
+    )
     .option('--prefix <prefix>', 'BullMQ key prefix of the queues', 'bull')
     .option('--ids-only', 'do not copy or pause anything; only make new job IDs start above those in Redis');
   connectionOptions(namespaceOption(copy)).action(runCopy);
@@ -47,9 +53,11 @@ async function runCopy(names: string[], options: CopyCommandOptions): Promise<vo
     });
   });
   const client = await Client.connect(connectOptions(options));
+  // A password in the URL shows in the list of processes. This is the variable of redis-cli.
+  const connection = { url, ...givenOf({ password: variable('REDISCLI_AUTH') }), ...ONE_TRY };
   const queues = names.map((name) =>
-    new Queue(name, { connection: { url, ...ONE_TRY }, prefix, skipMetasUpdate: true }).on('error', (error) =>
-      printError(`Redis: ${error.message}`),
+    new Queue(name, { connection, prefix, skipMetasUpdate: true }).on('error', (error) =>
+      printError(`Redis: ${withoutSecrets(error.message)}`),
     ),
   );
   try {

@@ -6,6 +6,7 @@ import type { KeyedAnswers } from './keys/keyed-answers.ts';
 import type { StateFailure } from './machine-changes.ts';
 import type { SessionLimits, SessionTable } from './session-table.ts';
 import type { Session } from './session.ts';
+import { unquoted } from '../../util/text.ts';
 
 /** The operator's answer: the release that last ran the log. Nodes and the tools that replay a log all read it. */
 export const LOG_RELEASE_VARIABLE = 'CORDWOOD_LOG_RELEASE';
@@ -35,7 +36,7 @@ export class DoubtfulRefusals {
   #inKeys = 0;
 
   constructor(limits: SessionLimits, failure: StateFailure) {
-    const release = process.env[LOG_RELEASE_VARIABLE] ?? '';
+    const release = unquoted(process.env[LOG_RELEASE_VARIABLE] ?? '');
     this.isWatching = !/^0\.\d+\.\d+$/.test(release);
     this.#isDetailed = release === RELEASE_WITH_DETAILS;
     this.#limits = limits;

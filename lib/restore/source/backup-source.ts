@@ -15,6 +15,7 @@ import type { BackupStore } from '../../backup/stores/backup-store.ts';
 import { clusterTimeOf } from '../../backup/wall-times.ts';
 import { EPOCH_MS, parseTime } from './parse-time.ts';
 import { shellCommand } from '../../util/text.ts';
+import { variable } from '../../command-line/variables.ts';
 
 /** The options of the commands that read a continuous backup. */
 export interface SourceOptions {
@@ -72,7 +73,7 @@ export function openRepository(
   { backupKeyFile }: SourceOptions,
   wrap = (store: BackupStore): BackupStore => store,
 ): Repository {
-  const keyFile = backupKeyFile ?? (process.env['CORDWOOD_BACKUP_KEY_FILE'] || undefined);
+  const keyFile = backupKeyFile ?? (variable('CORDWOOD_BACKUP_KEY_FILE') || undefined);
   const keys = keyFile === undefined ? [] : readKeyFile(keyFile);
   const { directory, shown, store } = openStore(url);
   return new Repository({
