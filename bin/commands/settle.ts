@@ -9,6 +9,7 @@ import { readIdentity } from '../../lib/log/directory/identity.ts';
 import { inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { settle, type Settlement } from '../../lib/node/answers/settle.ts';
+import { type ClusterLabel, compareLabels } from '../../protocol/cluster-label.ts';
 
 export function register(program: Command): void {
   program
@@ -37,15 +38,15 @@ async function run(directories: readonly string[], settlement: Settlement): Prom
   const locks: DirectoryLock[] = [];
   try {
     const nodes = [];
-    let clusterId: string | undefined;
+    const labels: ClusterLabel[] = [];
     for (const directory of directories) {
       refuseOtherDirectory(disk, directory);
       locks.push(await lockDirectory(directory));
       const identity = readIdentity(disk, directory);
-      clusterId ??= identity.clusterId;
-      if (identity.clusterId !== clusterId)
+      labels.push(identity);
+      if (labels.some((label) => compareLabels(label, identity) === 'other'))
         throw new UsageError(
-          `${directory} belongs to a different cluster from the first directory: specify directories of one cluster only`,
+          `${directory} belongs to a different cluster from the directories before it: specify directories of one cluster only`,
         );
       const { members } = inspectDirectory(disk, directory).config?.config ?? identity;
       if (!members.some(({ id }) => id === settlement.keep))

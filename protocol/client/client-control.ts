@@ -40,7 +40,7 @@ export interface Welcome extends ClusterLabel {
   readonly version: number;
   /** The node's release of Cordwood, such as `0.14.0`. Absent: 0.13.0 at the latest. */
   readonly release?: string | undefined;
-  /** Set if the node states no identity, although its cluster may have one. Without either field, the cluster has none. */
+  /** Set if the node states no identity, although its cluster may have one. Without either field, the node follows a leader and knows of none. */
   readonly awaitsIdentity?: true | undefined;
   /** The ID of the cluster from whose data this one was restored or recovered, if the node was. */
   readonly restoredFrom?: string | undefined;

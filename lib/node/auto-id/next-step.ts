@@ -46,6 +46,7 @@ export function nextStep(own: OwnPosition, answers: readonly ListedNode[], isLat
     typeof said === 'string' ? [{ address, said }] : [],
   );
   const members = heard.filter(isFromMember);
+  // This throws if the members belong to different clusters.
   if (members.length > 0) commonLabel(members);
   const mayBegin = own.position > 0 && heard.every((other) => isBeginning(other, own.clusterId));
   if (mayBegin && silent.length === 0) return { kind: 'initial', id: own.position };

@@ -28,10 +28,14 @@ export type PeerState = 'noMajority' | 'joinable' | RunningCluster;
 /** Finds out whether the cluster of an empty node has a quorum. The list may be outdated, so it only leads to the members. */
 export async function askPeers(introduce: Introduce, own: EmptyNode): Promise<PeerState> {
   const { cluster, clusterId, clusterName, ownId } = own;
+  const ownCluster = clusterId ?? clusterIdOfList(cluster, clusterName);
   const request = ownId === undefined ? {} : { about: ownId };
   const { members: listed } = await askMembers(introduce, cluster, undefined, request);
   if (listed.length === 0) return 'noMajority';
-  const guide = newestOf(listed);
+  // An address that the list still has may have passed to another cluster.
+  const withId = listed.filter((member) => member.clusterId === ownCluster);
+  const withName = listed.filter((member) => member.clusterName === (clusterName ?? ''));
+  const guide = newestOf([withId, withName, listed].find(({ length }) => length > 0)!);
   const members = listed.filter((member) => compareLabels(guide, member) !== 'other');
   const asked = new Set(cluster);
   // A member that lags names an older configuration, whose members know the newer one.
@@ -50,7 +54,7 @@ export async function askPeers(introduce: Introduce, own: EmptyNode): Promise<Pe
   // A restored cluster has an ID that no list yields. Joining it as a new node would leave this member missing permanently,
   // unless autopilot replaces it.
   const isMissing =
-    guide.clusterId !== (clusterId ?? clusterIdOfList(cluster, clusterName)) &&
+    guide.clusterId !== ownCluster &&
     members.every(({ hasMet }) => hasMet === false) &&
     config.members.some(
       ({ id, peerAddress }) => id === ownId && isSameAddress(peerAddress, cluster[id - 1]!),

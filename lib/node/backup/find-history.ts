@@ -20,7 +20,7 @@ import type { ServiceDeps } from '../services/node-service.ts';
 import { checkKeys } from './key-check.ts';
 import type { LeaderTerm } from './leader-term.ts';
 import { type Descent, recordOrigins } from './lineage.ts';
-import { checkBackupName } from './name-check.ts';
+import { checkBackupName, refuseRenamedCopy } from './name-check.ts';
 
 const POLL_MS = 10;
 
@@ -48,7 +48,6 @@ export async function findHistory(
   const all = await listHistories(repository);
   const { parent, parentHistory } = node.environment;
   const { clusterName } = node.options;
-  await checkBackupName(repository, all, node.options, node.clusterId);
   await checkKeys(repository, ancestryIn(all, node));
   const own = sourceOf(leader);
   /** A history of this cluster that cannot be continued. */
@@ -64,10 +63,10 @@ export async function findHistory(
     hasShipped ||= twins.length > 0 && bases.length > 0;
     // A history whose first base was never completed is not compared, and does not rule out an older history.
     const standing = bases.length === 0 ? null : await log.compare(pieces, bases, claim);
-    if (standing?.is === 'foreign') continue;
     const isCopy = twins.some(({ place }) => place !== own.place);
-    // The original may still be running under the name that its copy has given up.
-    if (isCopy) await checkBackupName(repository, [history], { clusterName });
+    if (isCopy) await refuseRenamedCopy(repository, history, node.options);
+    if (standing?.is === 'foreign') continue;
+    await checkBackupName(repository, [history], node.options);
     const isAlike = !isCopy && history.isEncrypted === (repository.keyId !== null);
     if (standing?.is === 'own' && isAlike && !(await hasUndone(leader, history, standing.head))) {
       if (twins.length === 0) {
@@ -86,6 +85,7 @@ export async function findHistory(
     earlier = history;
     break;
   }
+  if (earlier === undefined) await checkBackupName(repository, all, node.options, node.clusterId);
   const isChosen = parent !== undefined && !hasShipped;
   // A cluster that has started empty at the same addresses has the parent's id, too, so the id counts only if one line has it.
   const namesakes = all.filter(({ cluster }) => parent !== undefined && cluster === clusterTagOf(parent));

@@ -14,7 +14,7 @@ import {
 import type { Repository, Sealed } from '../../backup/repository.ts';
 import { deleteExpired } from '../../backup/retention.ts';
 import type { Index } from '../../core/types.ts';
-import { isVersion } from '../../machine/features.ts';
+import { isVersion, recordedIdentity } from '../../machine/features.ts';
 import { pause } from '../../util/runtime.ts';
 import { DAY_MS } from '../../backup/backup-settings.ts';
 import { Bell } from './bell.ts';
@@ -385,7 +385,7 @@ export class HistoryWriter {
       return 'the last base snapshot has gaps, and no data is lost now';
     // The program's next release may no longer be able to replay the entries of the old version.
     if (versionsIn(state.features) !== this.#baseVersions)
-      return 'a new version of the state machine was activated';
+      return 'a new version of the state machine was activated, or the cluster has got its identity';
     // After a restart from a snapshot, code may differ without a new version. Then no code can replay the whole log.
     const isOfOtherCode = state.effects !== null && base.index < (log.recovery.snapshot?.index ?? 0);
     if (isOfOtherCode && base.bytes <= CHEAP_BASE_BYTES) return "the state machine's code may have changed";
@@ -496,8 +496,9 @@ export class HistoryWriter {
   }
 }
 
+/** Includes the cluster's identity, because commands read it from the base to tell whose backup this is. */
 function versionsIn(features: readonly string[] = []): string {
-  return features.filter(isVersion).sort().join();
+  return [...features.filter(isVersion).sort(), recordedIdentity(features) ?? []].flat().join();
 }
 
 /** The only reason for leaving a history after which another writer continues that history. */

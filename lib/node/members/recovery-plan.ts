@@ -4,6 +4,7 @@ import { pageFileNumber } from '../../log/pages/page-directory.ts';
 import { canElect, canWrite, isVoter, memberIds } from '../../core/quorum.ts';
 import type { Config, NodeId, Term } from '../../core/types.ts';
 import type { SalvagedLog } from '../../log/directory/salvage-log.ts';
+import { compareLabels, labelText } from '../../../protocol/cluster-label.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { bootstrapOf } from '../options/options.ts';
 
@@ -74,8 +75,9 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
     throw new CordwoodError('BAD_OPTION', 'no data directory was given to recover from');
   const { clusterId } = best.identity;
   for (const { identity, report } of ranked) {
-    if (identity.clusterId !== clusterId) {
-      const message = `${report.path} belongs to cluster ${identity.clusterId}, but ${best.report.path} belongs to ${clusterId}`;
+    const other = ranked.find((one) => compareLabels(one.identity, identity) === 'other');
+    if (other !== undefined) {
+      const message = `${other.report.path} belongs to cluster ${labelText(other.identity)}, but ${report.path} belongs to ${labelText(identity)}`;
       throw new CordwoodError('WRONG_CLUSTER', message);
     }
     const twin = ranked.find((other) => other.identity.nodeId === identity.nodeId);

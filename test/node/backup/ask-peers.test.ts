@@ -42,6 +42,8 @@ t.test('an empty node counts the current members, and not its list', async (t) =
     'a removed node does not count',
   );
   t.equal(await ask(member(2, [1, 2, 4]), member(4, [1, 4, 5]), member(5, [1, 4, 5])), 'joinable');
+  const other = member(3, [3, 8, 9], { clusterId: 'another' });
+  t.equal(await ask(member(2, [1, 2, 4]), member(4, [1, 2, 4]), other), 'joinable');
   const twin = member(4, [1, 2, 4], { clusterIdentity: 'theirs' });
   t.equal(await ask(member(2, [1, 2, 4]), twin), 'noMajority');
 });

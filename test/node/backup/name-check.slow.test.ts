@@ -94,9 +94,13 @@ t.test('a renamed cluster takes its backup along, but a renamed copy does not', 
   t.equal(new Set(backupTo.store.namesIn('names').map((name) => name.split('/')[1])).size, 1, 'one history');
 
   cpSync(`${dir}/data`, `${dir}/copy`, { recursive: true });
-  await using copy = await start(`${dir}/copy`, 'staging', { backupTo, formerClusterName: 'production' });
-  t.match(await failureOf(copy), REFUSAL.message);
-  t.equal(await shipOnce('production'), 4);
+  // First the copy has all that the backup has, and then the original is ahead.
+  for (const size of [4, 5]) {
+    const copy = await start(`${dir}/copy`, 'staging', { backupTo, formerClusterName: 'production' });
+    t.match(await failureOf(copy), /"production", but .* "staging", and its directory was copied/);
+    await copy.close();
+    t.equal(await shipOnce('production'), size);
+  }
 });
 
 t.test('a node without a disk keeps its identity and its clients, also when it is renamed', async (t) => {

@@ -115,6 +115,12 @@ t.test('directories of different clusters are refused', async (t) => {
   t.throws(() => planRecovery([one, twin]), { code: 'BAD_OPTION', message: /node 1/ });
   const iron = surviving(dir, 'c', { nodeId: 2, clusterId: 'iron' });
   t.throws(() => planRecovery([one, iron]), { code: 'WRONG_CLUSTER' });
+  const labelled = (survivor: typeof one, clusterIdentity: string): typeof one =>
+    Object.create(survivor, { identity: { value: { ...survivor.identity, clusterIdentity } } }) as typeof one;
+  const [two, three] = [2, 3].map((nodeId) => surviving(dir, `${nodeId}`, { nodeId }));
+  t.throws(() => planRecovery([one, labelled(two!, 'ours'), labelled(three!, 'theirs')]), {
+    code: 'WRONG_CLUSTER',
+  });
   t.throws(() => planRecovery([]), { code: 'BAD_OPTION' });
 });
 
