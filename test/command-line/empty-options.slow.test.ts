@@ -55,7 +55,9 @@ t.test('every option that takes a text is refused when it is empty', async (t) =
   const mayBeEmpty = ['--after', '--cluster-name'];
   const { readSettings } = await import('../../lib/command-line/arguments.ts');
   for (const flag of ['--anything', ...mayBeEmpty]) {
-    const command = new Command('x').option(`${flag} <text>`).action(() => undefined);
+    const command = new Command('x')
+      .option(`${flag} <${flag === '--cluster-name' ? 'cluster' : 'text'}>`)
+      .action(() => undefined);
     command.parse([flag, ''], { from: 'user' });
     if (mayBeEmpty.includes(flag)) t.doesNotThrow(() => readSettings(command));
     else

@@ -97,7 +97,7 @@ t.test('the error for a wrong or empty variable names it', async (t) => {
   ];
   for (const [env, message] of cases)
     t.throws(() => optionsFrom([], { ...NEEDED, ...env }), { name: 'UsageError', message });
-  t.equal(optionsFrom([], { ...NEEDED, CORDWOOD_CLUSTER_NAME: '' })['clusterName'], undefined);
+  t.equal(optionsFrom([], { ...NEEDED, CORDWOOD_CLUSTER_NAME: '' })['clusterName'], '');
 });
 
 t.test('Kubernetes variables for a service named cordwood are not settings', async (t) => {
