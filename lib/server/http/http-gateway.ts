@@ -54,7 +54,7 @@ export class HttpGateway {
       ({ socket }) => connectionOf(socket).auth ?? undefined,
       ({ headers }) => unknownHostName(headers, policy),
     );
-    const dashboard = options.ui === false ? [] : [...sessions, ...pageFileRoutes(page)];
+    const dashboard = options.ui === false ? [] : [...sessions, ...pageFileRoutes(page, server.node)];
     const routes = [
       ...nodeRoutes(node, { routes: data, types: server.dataTypes }, dashboard.length > 0),
       ...dashboard,

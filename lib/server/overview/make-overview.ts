@@ -31,7 +31,7 @@ export function makeOverview(
   const time = Date.now();
   const cluster = knownCluster(telemetry, node.status());
   const { leader, own, spare } = cluster;
-  const { changing, clusterId: id, configIndex, quorum } = cluster.view;
+  const { changing, clusterId: id, clusterIdentity: identity, configIndex, quorum } = cluster.view;
   const events = overviewEvents(telemetry.events.list(), cluster);
   const findings = known.list(cluster, events, time);
   const overview = {
@@ -39,6 +39,7 @@ export function makeOverview(
     time,
     cluster: {
       id,
+      ...(identity !== undefined && { identity }),
       name: telemetry.clusterName,
       leader: leader || null,
       term: own.term,

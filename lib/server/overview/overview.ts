@@ -33,6 +33,8 @@ export interface Overview {
 
 export interface OverviewCluster {
   readonly id: string;
+  /** See `ClusterLabel.clusterIdentity`. */
+  readonly identity?: string;
   /** The name in the certificates of the nodes; null without TLS. */
   readonly name: string | null;
   /** The leader; null if this node knows of none. */

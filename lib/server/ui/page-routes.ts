@@ -1,4 +1,5 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { type ClusterLabel, compareLabels } from '../../../protocol/cluster-label.ts';
 import { errorReply, type Reply } from '../routes/http-reply.ts';
 import type { Request } from '../routes/http-request.ts';
 import type { Route } from '../routes/http-routes.ts';
@@ -36,7 +37,7 @@ const HEADERS = {
 };
 
 /** The files of the dashboard. They are open to everybody, because they contain nothing about the cluster. */
-export function pageFileRoutes(files: ReadonlyMap<string, PageFile>): Route[] {
+export function pageFileRoutes(files: ReadonlyMap<string, PageFile>, node: ClusterLabel): Route[] {
   const get = (path: string, handle: Route['handle']): Route => ({
     method: 'GET',
     path,
@@ -47,9 +48,21 @@ export function pageFileRoutes(files: ReadonlyMap<string, PageFile>): Route[] {
     fileReply(files.get(request.segments.slice(1).join('/')), request);
   return [
     get('/ui', () => toPage('ui/')),
-    get(PAGE_PATH, (request) => fileReply(files.get('index.html'), request)),
+    get(PAGE_PATH, (request) => otherCluster(node, request) ?? fileReply(files.get('index.html'), request)),
     ...FILE_PATHS.map((path) => get(path, file)),
   ];
+}
+
+/** A link to another node's page names the cluster that is meant, because the address may lead elsewhere from the browser. */
+function otherCluster(node: ClusterLabel, { query }: Request): Reply | null {
+  const { clusterId } = node;
+  const meant = { clusterId, clusterIdentity: query.get('cluster') ?? undefined };
+  if (meant.clusterIdentity === undefined || compareLabels(meant, node) === 'same') return null;
+  return errorReply(
+    409,
+    'WRONG_CLUSTER',
+    "the node at this address is not known to belong to the link's cluster. To open its dashboard anyway, remove ?cluster=… from the address",
+  );
 }
 
 /** Redirects a browser to the page. The location is relative, because a proxy may have added a path before it. */

@@ -44,6 +44,18 @@ t.test('the address of a member leads to the same member of a twin', async (t) =
   t.match((await run(['members', '--json', '--addr', addr])).stdout, clusterIdentity);
   t.match((await run(['status', '--addr', addr])).stdout, /3 +│ not reachable from here/);
 
+  const { cluster } = (await (await fetch(`http://${addr}/v1/overview`)).json()) as {
+    cluster: { identity: string };
+  };
+  const pages = [addr, twin.addresses[0]!].map((one) =>
+    fetch(`http://${one}/ui/?cluster=${cluster.identity}`),
+  );
+  t.strictSame(
+    (await Promise.all(pages)).map(({ status }) => status),
+    [200, 409],
+    "the dashboard's links",
+  );
+
   await ours.stop(3);
   await ours.until('the loss of node 3', () =>
     ours

@@ -86,7 +86,7 @@ function mergedFact({ names, canWrite, apart }) {
  */
 function rowOf(node, overview, hasTls, change) {
   const { id, address, clientAddress } = node;
-  const link = pageOf(node);
+  const link = pageOf(node, overview.cluster.identity);
   const isSelf = id === overview.node;
   return h(
     'tr',
@@ -179,9 +179,11 @@ function heard(ms) {
  * The address of another node's dashboard; null if it is not known.
  *
  * @param {Pick<OverviewNode, 'clientAddress'>} node
+ * @param {string | undefined} identity the cluster's identity, which that node checks
  */
-export function pageOf({ clientAddress }) {
-  const address = `${location.protocol}//${clientAddress ?? ''}/ui/`;
+export function pageOf({ clientAddress }, identity) {
+  const query = identity === undefined ? '' : `?cluster=${encodeURIComponent(identity)}`;
+  const address = `${location.protocol}//${clientAddress ?? ''}/ui/${query}`;
   // The node itself has announced this address, so it may be invalid.
   return clientAddress !== null && URL.canParse(address) ? new URL(address).href : null;
 }

@@ -144,7 +144,11 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     t.match(await page.title(), /^\?/);
     t.equal(await button(/^Change/).count(), 0, 'nothing can be changed meanwhile');
     const links = page.getByRole('navigation', { name: 'Other nodes' }).getByRole('link');
-    const others = cluster.nodes.filter((node) => node !== follower).map(({ url }) => `${url}/ui/`);
+    const running = cluster.nodes.filter((node) => node !== follower);
+    const { clusterIdentity } = (await (await fetch(`${running[0]!.url}/v1/status`)).json()) as {
+      clusterIdentity: string;
+    };
+    const others = running.map(({ url }) => `${url}/ui/?cluster=${clusterIdentity}`);
     t.strictSame(
       await links.evaluateAll((all) => all.map((link) => (link as { href?: string }).href)),
       others,

@@ -155,8 +155,9 @@ function loadLog(id) {
  */
 function otherPagesView(reports, ownId) {
   const peers = logsIn(reports).flatMap((log) => log.peers);
+  const identity = logsIn(reports).find(({ id }) => id === ownId)?.clusterIdentity;
   const links = reports.map(({ id }) => {
-    const page = pageOf(peers.find((peer) => peer.id === id) ?? { clientAddress: null });
+    const page = pageOf(peers.find((peer) => peer.id === id) ?? { clientAddress: null }, identity);
     return id !== ownId && page !== null && h('a', { href: page + RAFT_LINK }, `Node ${id}`);
   });
   return h('p', { class: 'others' }, links);
