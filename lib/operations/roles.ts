@@ -3,8 +3,8 @@ import type { Grant } from './grants.ts';
 
 /** What a role needs of one data type. Several data types may contribute to the same role. */
 export interface Role {
-  /** Chooses its operations from the table. What they include comes with them. */
-  readonly needs: (operation: Operation) => boolean;
+  /** Chooses its operations from the table, for one of `names`. What they include comes with them. */
+  readonly needs: (operation: Operation, pattern: string) => boolean;
   /** The names that it uses, where `{}` is the name in the entry and a final `*` stands for any rest. Default: that name. */
   readonly names?: readonly string[];
 }
@@ -36,10 +36,10 @@ export function grantsOfRole(
         ? roles[role!]
         : undefined;
   if (own === undefined || table === undefined) return [];
-  const operations = Object.values(table.operations)
-    .filter(own.needs)
-    .map((operation) => operation.name);
   return (own.names ?? ['{}']).map((pattern): Grant => {
+    const operations = Object.values(table.operations)
+      .filter((operation) => own.needs(operation, pattern))
+      .map((operation) => operation.name);
     const [before, after] = pattern.split('{}') as [string, string];
     if (name === undefined) return { kind, operations, prefix: before + (prefix ?? '') };
     return after.endsWith('*')
@@ -71,8 +71,8 @@ export function roleFor(lacking: Grant, types: readonly DataType[], isReader: bo
   }
   let best: { readonly role: string; readonly name: string } | undefined;
   for (const [role, { needs, names = ['{}'] }] of Object.entries(roles)) {
-    if (!Object.values(table?.operations ?? {}).some((one) => needs(one) && covers(one))) continue;
     for (const pattern of names) {
+      if (!Object.values(table?.operations ?? {}).some((one) => needs(one, pattern) && covers(one))) continue;
       const name = nameIn(text, pattern, lacking.name === undefined);
       // `workflow:a/upkeep` belongs to the workflow `a`, rather than to `a/upkeep` or to a plain worker.
       if (name !== '' && name.length < (best?.name.length ?? Infinity)) best = { role, name };

@@ -142,9 +142,12 @@ t.test('the call for node-redis returns the value, or null', async (t) => {
   redis.destroy();
 });
 
-t.test('a worker needs exactly the permissions that the manual lists', async (t) => {
-  const listed = /^"only": (\[[^]*?^\])/m.exec(readDocument('docs/stacks.md'))![1]!;
-  const only = JSON.parse(listed) as { operations: string[] }[];
+t.test('a worker without its role needs exactly these permissions, and is told the role', async (t) => {
+  const only = [
+    { kind: 'stacks', name: 'logs', operations: ['move'] },
+    { kind: 'stacks', prefix: 'logs/', operations: ['move', 'trim', 'list'] },
+    { kind: 'locks', prefix: 'logs/workers/', operations: ['acquire', 'locks'] },
+  ];
   const owner = await (await shared.user('owner', { namespace: 'shop' })).connect();
   await owner.stack('logs').pushMany(['rotten', 'oak']);
   await owner.stack(`logs/taken/w-${'0'.repeat(24)}/1`).push('abandoned');
@@ -163,7 +166,10 @@ t.test('a worker needs exactly the permissions that the manual lists', async (t)
         .work((value) => seen.push(value))
         .catch((thrown: unknown) => thrown)) as Error;
       t.match(error, { code: 'UNAUTHORIZED' });
-      t.ok(error.message.endsWith(JSON.stringify(only)), `without ${missing}, the error has the remedy`);
+      t.ok(
+        error.message.endsWith('{"role":"stack-worker","name":"logs"}'),
+        `without ${missing}, the error has the remedy`,
+      );
     }
   t.strictSame(seen, []);
 

@@ -187,7 +187,7 @@ t.test("untilEmpty waits for a dead worker's value, but not for failed values or
   t.strictSame([seen, Object.keys(await contents()).length], [['a'], others.length + 2]);
 });
 
-t.test("the manual's permissions allow tx.ack and untilEmpty, and a missing one fails work", async (t) => {
+t.test('permissions by operation allow tx.ack and untilEmpty, and a missing one fails work', async (t) => {
   const file = new AuthFile(t);
   const grants = (more: string[]): Grant[] => [
     { kind: 'stacks', name: 's', operations: ['move', ...more] },
