@@ -7,7 +7,7 @@ services:
     deploy: { replicas: 3 } # Further ones join as learners.
     # Only this project's containers and this host can reach the peer port.
     environment:
-      { PEER_LISTEN: '0.0.0.0:7301', TRUSTED_NETWORK: 'true', DATA_DIR: /data, HOST: 0.0.0.0, PORT: '8080' }
+      { PEER_LISTEN: '[::]:7301', TRUSTED_NETWORK: 'true', DATA_DIR: /data, HOST: '::', PORT: '8080' }
     volumes: ['data:/data']
 volumes:
   data:

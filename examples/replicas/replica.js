@@ -29,4 +29,10 @@ const server = createServer(async ({ url }, response) => {
   } catch (error) {
     response.writeHead(503).end(`${error.message}\n`);
   }
-}).listen(PORT, HOST, () => console.log(`node ${node.id} serves http://${HOST}:${server.address().port}/`));
+});
+// Without a host, Node listens at `::`, or at 0.0.0.0 where there is no IPv6.
+server.listen(PORT, HOST === '::' ? undefined : HOST, () =>
+  console.log(
+    `node ${node.id} serves http://${HOST === '::' ? 'localhost' : HOST}:${server.address().port}/`,
+  ),
+);

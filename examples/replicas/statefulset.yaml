@@ -44,10 +44,10 @@ spec:
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           env:
             - { name: CLUSTER, value: 'app-0.app:7301,app-1.app:7301,app-2.app:7301' }
-            - { name: PEER_LISTEN, value: '0.0.0.0:7301' }
+            - { name: PEER_LISTEN, value: '[::]:7301' }
             - { name: TRUSTED_NETWORK, value: 'true' } # This relies on the network policy above.
             - { name: DATA_DIR, value: /data }
-            - { name: HOST, value: 0.0.0.0 }
+            - { name: HOST, value: '::' }
             - { name: PORT, value: '8080' }
           readinessProbe: { httpGet: { path: /ready, port: 8080 }, timeoutSeconds: 2 }
           volumeMounts: [{ name: data, mountPath: /data }]
