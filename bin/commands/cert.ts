@@ -1,8 +1,8 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
 import {
   existsSync,
+  lstatSync,
   mkdirSync,
-  readdirSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -15,7 +15,20 @@ import { type Command, Option } from 'commander';
 import { whenUnshared } from '../../lib/log/disk/sharing.ts';
 import { textOf } from '../../lib/bytes/marked-text.ts';
 import { isUserName, USER_NAME_FORM } from '../../lib/server/access/identities.ts';
-import { certificateNames, nodeUri, userUri } from '../../lib/transport/certificates/certificate-names.ts';
+import {
+  authorityName,
+  certificateNames,
+  clusterOfAuthority,
+  hasOtherNames,
+  nodeUri,
+  userUri,
+} from '../../lib/transport/certificates/certificate-names.ts';
+import {
+  certificateIn,
+  findCertificates,
+  type FoundCertificate,
+  isIssuedBy,
+} from '../../lib/transport/certificates/find-certificates.ts';
 import {
   type CertificateRequest,
   createAuthority,
@@ -29,9 +42,10 @@ import {
   type PemSource,
   readCertificates,
   timeText,
+  usagesOf,
 } from '../../lib/transport/certificates/read-certificates.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
-import { parseAddress } from '../../protocol/address.ts';
+import { comparableHost, isHostName, parseAddress } from '../../protocol/address.ts';
 import { oneAddress } from '../../lib/command-line/addresses.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer } from '../../lib/command-line/numbers.ts';
@@ -54,20 +68,38 @@ export function register(program: Command): void {
       .default(365);
   cert
     .command('new')
-    .summary('create a CA, and a certificate for each node')
-    .description('Creates a CA, and a certificate for each node.')
+    .summary('create a CA, and a certificate for each host')
+    .description(
+      'Creates a CA, and a certificate for each host. It stays valid when the node on that host gets another ID.',
+    )
     .argument('<dir>', 'output directory; it must not already contain a CA')
-    .requiredOption(
-      '--nodes <list>',
-      'host names or IP addresses of nodes 1, 2, …, as in --cluster; join several names of one node with +',
+    .option(
+      '--hosts <list>',
+      'names or IP addresses of the hosts, as in --cluster; join several names of one host with +',
+    )
+    .addOption(
+      new Option(
+        '--nodes <list>',
+        'like --hosts, but the certificates are only for the node IDs 1, 2, …',
+      ).conflicts('hosts'),
     )
     .option('--name <name>', 'name of the cluster in the certificates (default: a random one)')
     .addOption(days())
     .action(newCluster);
   cert
+    .command('host')
+    .summary('issue a certificate for one host')
+    .description(
+      'Issues a certificate for a new host, or for one whose names have changed, in <dir>/host-<first name>.',
+    )
+    .argument('<dir>', MADE_DIRECTORY)
+    .argument('<name...>', 'names and IP addresses of the host, including the one in --cluster')
+    .addOption(days())
+    .action(issueForHost);
+  cert
     .command('node')
-    .summary('issue a certificate for one node')
-    .description('Issues a certificate for a new node, or for a node whose addresses have changed.')
+    .summary('issue a certificate for one node ID')
+    .description('Issues a certificate that is valid for one node ID, at any address.')
     .argument('<dir>', MADE_DIRECTORY)
     .argument('<id>', 'node ID', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
     .argument('<host...>', 'names and IP addresses at which the node is reached')
@@ -86,7 +118,10 @@ export function register(program: Command): void {
   cert
     .command('renew')
     .summary('renew all certificates')
-    .description('Renews all certificates in the directory, for the same names and with new keys.')
+    .description(
+      'Renews all certificates in the directory, for the same names and with new keys. ' +
+        'If it cannot renew one, it names that one, and exits with status 1.',
+    )
     .argument('<dir>', MADE_DIRECTORY)
     .addOption(days())
     .action(renewAll);
@@ -118,9 +153,9 @@ export function register(program: Command): void {
 /** With these names, programs on the node's own host can also verify the certificate. */
 const LOCAL = ['localhost', '127.0.0.1', '::1'];
 const DAY_MS = 86_400_000;
+/** The limit of X.509. */
+const MAX_COMMON_NAME = 64;
 const CLUSTER_NAME = /^[a-z\d][a-z\d.-]{0,39}$/i;
-const HOST_NAME =
-  /^(?=.{1,253}$)([a-z\d_]([a-z\d_-]{0,61}[a-z\d_])?)(\.[a-z\d_]([a-z\d_-]{0,61}[a-z\d_])?)*$/i;
 
 interface CertOptions {
   readonly days: number;
@@ -129,28 +164,46 @@ interface CertOptions {
 /** `cordwood cert new` */
 function newCluster(
   dir: string,
-  { nodes, name, days }: CertOptions & { nodes: string; name?: string },
+  { hosts, nodes, name, days }: CertOptions & { hosts?: string; nodes?: string; name?: string },
 ): void {
   const cluster = name ?? `c-${randomBytes(4).toString('hex')}`;
   if (!CLUSTER_NAME.test(cluster))
     throw new UsageError(`--name ${cluster}: use up to 40 letters, digits, dots and dashes`);
   // Everything is checked before anything is written.
-  const hosts = nodes.split(',').map((node) => node.split('+').map(hostOf));
+  const list = (hosts ?? nodes)?.split(',').map((one) => one.split('+').map(hostOf));
+  if (list === undefined)
+    throw new UsageError('name the hosts, as in --hosts db1.example,db2.example,db3.example');
+  const firstNames = list.map(([first]) => first!);
+  const repeated = firstNames.find((first, i) => firstNames.indexOf(first) < i);
+  if (hosts !== undefined && repeated !== undefined)
+    throw new UsageError(
+      `--hosts has ${repeated} twice: list it once, because the nodes of a host share its certificate`,
+    );
   refuseAuthority(dir);
-  const authority = newAuthority(cluster);
-  for (const [i, names] of hosts.entries()) writeForNode(dir, { cluster, authority }, i + 1, names, days);
-  writeAuthority(dir, authority);
+  const own = { dir, cluster, authority: newAuthority(cluster) };
+  const [first] = list.map((names, i) =>
+    hosts === undefined ? writeForNode(own, i + 1, names, days) : writeForHost(own, names, days),
+  );
+  writeAuthority(dir, own.authority);
   printLine(`${path.join(dir, 'ca')}: the CA of cluster ${cluster}. Keep ca.key away from the nodes.`);
-  const first = path.join(dir, 'node1');
   printLine(
-    `Next: copy ${first} to node 1 and so on, and start each node with --certs set to its ` +
+    `Next: copy ${first!} to ${hosts === undefined ? 'node 1' : firstNames[0]!} and so on, and start each node with --certs set to its ` +
       `copy. Clients verify the nodes' certificates with ${path.join(dir, 'ca', 'ca.crt')}.`,
+  );
+}
+
+/** `cordwood cert host` */
+function issueForHost(dir: string, given: readonly string[], { days }: CertOptions): void {
+  const names = given.flatMap((one) => one.split('+')).map(hostOf);
+  const place = writeForHost(openAuthority(dir), names, days);
+  printLine(
+    `Next: copy ${place} to ${names[0]!}. A node that has --certs picks up the new files automatically.`,
   );
 }
 
 /** `cordwood cert node` */
 function issueForNode(dir: string, id: number, hosts: readonly string[], { days }: CertOptions): void {
-  const place = writeForNode(dir, openAuthority(dir), id, hosts.map(hostOf), days);
+  const place = writeForNode(openAuthority(dir), id, hosts.map(hostOf), days);
   printLine(
     `Next: copy ${place} to node ${id}. A node that has --certs picks up the new files automatically.`,
   );
@@ -171,26 +224,67 @@ function issueForClient(dir: string, name: string, { days }: CertOptions): void 
 /** `cordwood cert renew` */
 function renewAll(dir: string, { days }: CertOptions): void {
   const own = openAuthority(dir);
-  for (const place of certificateDirectories(dir)) {
-    const { hosts, nodeId, user } = certificateNames(certificateAt(place).subjectAltName);
-    if (nodeId !== null) write(place, own, nodeRequest(own.cluster, nodeId, hosts, days));
-    else if (user !== null) write(place, own, clientRequest(own.cluster, user, days));
+  const found = certificatesOf(own);
+  if (found.length === 0)
+    throw new UsageError(`${dir} has no certificate to renew: issue one with "cordwood cert host"`);
+  const skipped: string[] = [];
+  for (const one of found) {
+    const renewal = renewalOf(one, own, days);
+    if (typeof renewal === 'string') skipped.push(`${one.file} was not renewed, because it ${renewal}`);
+    else write(path.dirname(one.file), own, renewal);
   }
-  printLine(
-    'Next: copy the directories to their nodes and clients. Nodes pick up the new files automatically.',
-  );
+  if (skipped.length < found.length)
+    printLine(
+      'Next: copy the directories to their nodes and clients. Nodes pick up the new files automatically.',
+    );
+  for (const line of skipped)
+    process.stderr.write(
+      `cordwood: ${oneLine(line)}: replace it with "cordwood cert host" or "cordwood cert client", or move it out of ${dir}\n`,
+    );
+  if (skipped.length > 0) process.exitCode = ExitCode.negative;
 }
 
-function writeForNode(
-  dir: string,
-  own: AuthorityDirectory,
-  id: number,
-  hosts: readonly string[],
+/** Returns the request for a certificate that can take the place of this one, or why there is none. */
+function renewalOf(
+  { file, certificate }: FoundCertificate,
+  { authority, cluster }: AuthorityDirectory,
   days: number,
-): string {
-  const place = path.join(dir, `node${id}`);
+): CertificateRequest | string {
+  if (certificate === null) return 'cannot be read';
+  if (!isIssuedBy(certificate, authoritiesIn(authority))) return 'comes from another CA';
+  if (!isOfDirectory(file)) return 'is not the tls.crt of a directory';
+  if (lstatSync(file).isSymbolicLink()) return 'is a link';
+  if (hasOtherNames(certificate.subjectAltName)) return 'has names that this command cannot issue';
+  const { hosts, nodeId, user } = certificateNames(certificate.subjectAltName);
+  if (nodeId !== null) return nodeRequest(cluster, nodeId, hosts, days);
+  if (user !== null) return clientRequest(cluster, user, days);
+  if (hosts.length === 0) return 'names no host, node or client';
+  // A certificate that was only for the client port must not become one that other nodes accept.
+  const allowed = usagesOf(certificate);
+  const request = hostRequest(hosts, days);
+  return { ...request, usages: request.usages.filter((usage) => allowed[usage]) };
+}
+
+function writeForNode(own: AuthorityDirectory, id: number, hosts: readonly string[], days: number): string {
+  const place = path.join(own.dir, `node${id}`);
   write(place, own, nodeRequest(own.cluster, id, [...new Set([...hosts, ...LOCAL])], days));
   return place;
+}
+
+function writeForHost(own: AuthorityDirectory, names: readonly string[], days: number): string {
+  // Windows allows no colon in a path.
+  const place = path.join(own.dir, `host-${names[0]!.replaceAll(':', '_')}`);
+  write(place, own, hostRequest([...new Set([...names, ...LOCAL])], days));
+  return place;
+}
+
+function hostRequest(hosts: readonly string[], days: number): CertificateRequest {
+  return {
+    commonName: `host ${hosts[0]!}`.slice(0, MAX_COMMON_NAME),
+    hosts,
+    usages: ['server', 'client'],
+    days,
+  };
 }
 
 function nodeRequest(
@@ -212,13 +306,13 @@ function clientRequest(cluster: string, name: string, days: number): Certificate
   return { commonName: name, uris: [userUri(cluster, name)], usages: ['client'], days };
 }
 
-function write(place: string, { authority }: AuthorityDirectory, request: CertificateRequest): void {
+function write(place: string, { dir, authority }: AuthorityDirectory, request: CertificateRequest): void {
   const { validTo } = new X509Certificate(authority.certificate);
   const daysLeft = Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS);
   if (request.days > daysLeft)
     throw new UsageError(
       `--days ${request.days}: the CA itself is valid for ${counted(daysLeft, 'more day')}. Choose ` +
-        `a shorter period, or replace the CA first: cordwood cert replace-ca ${path.dirname(place)}`,
+        `a shorter period, or replace the CA first: cordwood cert replace-ca ${dir}`,
     );
   const issued = issueCertificate(authority, request);
   writeCertificate(place, issued, authority.certificate);
@@ -232,7 +326,8 @@ function hostOf(given: string): string {
   const text = given.trim();
   const host =
     isIP(text) === 0 && text !== '' ? parseAddress(oneAddress(text, 'a host', { port: 1 })).host : text;
-  if (isIP(host) !== 0 || HOST_NAME.test(host)) return host;
+  const name = comparableHost(host);
+  if (isIP(name) !== 0 || isHostName(name)) return name;
   throw new UsageError(`${JSON.stringify(given)} is neither a host name nor an IP address`);
 }
 
@@ -243,14 +338,14 @@ const COPY = 'copy the directories to their nodes, and ca/ca.crt to the clients'
  * new one before they meet the first certificate from it.
  */
 function beginReplacement(dir: string): void {
-  const { cluster, authority } = openAuthority(dir);
-  const [current, older] = authoritiesIn(authority);
+  const own = openAuthority(dir);
+  const [current, older] = authoritiesIn(own.authority);
   if (older !== undefined)
     throw new UsageError(
       `${dir} has two CAs already: finish the current CA rotation with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
     );
-  const next = newAuthority(cluster);
-  trust(dir, next.certificate + String(current!), next.key);
+  const next = newAuthority(own.cluster);
+  trust(own, next.certificate + String(current!), next.key);
   printLine(
     `Next: ${COPY}. Nodes and clients then trust both CAs. After that, run "cordwood cert renew ${dir}".`,
   );
@@ -258,22 +353,25 @@ function beginReplacement(dir: string): void {
 
 /** `cordwood cert retire-ca` */
 function endReplacement(dir: string): void {
-  const [current, older] = authoritiesIn(openAuthority(dir).authority);
+  const own = openAuthority(dir);
+  const [current, older] = authoritiesIn(own.authority);
   if (older === undefined) throw new UsageError(`${dir} has only one CA: there is none to remove`);
-  const outdated = certificateDirectories(dir).find(
-    (place) => !certificateAt(place).verify(current!.publicKey),
+  const outdated = certificatesOf(own).find(
+    ({ certificate }) => certificate?.verify(older.publicKey) ?? true,
   );
   if (outdated !== undefined)
     throw new UsageError(
-      `the certificate in ${outdated} is from the old CA: run "cordwood cert renew ${dir}", and copy the directories first`,
+      `the certificate in ${shownPath(outdated)} is from the old CA: run "cordwood cert renew ${dir}", and copy the directories first`,
     );
-  trust(dir, String(current!));
+  trust(own, String(current!));
   printLine(`Next: ${COPY}. Nodes and clients then no longer trust the old CA.`);
 }
 
-function trust(dir: string, authorities: string, key?: string): void {
+function trust(own: AuthorityDirectory, authorities: string, key?: string): void {
+  const { dir } = own;
+  const places = certificatesOf(own).flatMap(({ file }) => (isOfDirectory(file) ? [path.dirname(file)] : []));
   if (key !== undefined) replaceFile(path.join(dir, 'ca', 'ca.key'), key, 0o600);
-  for (const place of [path.join(dir, 'ca'), ...certificateDirectories(dir)])
+  for (const place of [path.join(dir, 'ca'), ...places])
     replaceFile(path.join(place, 'ca.crt'), authorities, 0o644);
 }
 
@@ -304,14 +402,6 @@ function showCertificate(given: string): void {
   process.exitCode = ExitCode.negative;
 }
 
-/** Returns the first certificate of a file, which may also be in the binary format of `.cer` files. */
-function certificateIn(file: string): X509Certificate {
-  const source = pemFile(file);
-  return source.text.includes('-----BEGIN ')
-    ? certificatesIn(source)[0]!
-    : new X509Certificate(readFileSync(file));
-}
-
 /** Returns why a node could not use the directory. */
 function faultIn(dir: string): string | null {
   const source = (name: string): PemSource => pemFile(path.join(dir, name));
@@ -337,17 +427,16 @@ function usageFault({ usages, names }: Certificates): string | null {
   return missing && `tls.crt lacks ${missing}: issue it again, because ${needed} as extended key usage`;
 }
 
-/** The name of the CA contains that of the cluster, so that later certificates get the same one. */
-const AUTHORITY_NAME = 'Cordwood cluster ';
 /** Twice the longest `--days`: a CA has to outlive the certificates that replace the first ones. */
 const AUTHORITY_DAYS = 7_300;
 
 function newAuthority(cluster: string): KeyPair {
-  return createAuthority(AUTHORITY_NAME + cluster, AUTHORITY_DAYS);
+  return createAuthority(authorityName(cluster), AUTHORITY_DAYS);
 }
 
 /** A directory with a CA in `ca`, and a directory next to it for each certificate. */
 interface AuthorityDirectory {
+  readonly dir: string;
   readonly cluster: string;
   readonly authority: KeyPair;
 }
@@ -361,10 +450,9 @@ function openAuthority(dir: string): AuthorityDirectory {
     return pemFile(file);
   }) as [PemSource, PemSource];
   const { leaf, cert: certificate, key } = readCertificates({ cert: ca, key: caKey });
-  const name = leaf.subject.replace(/^CN=/, '');
-  if (!name.startsWith(AUTHORITY_NAME))
-    throw new UsageError(`${ca.name} was not made by "cordwood cert new"`);
-  return { cluster: name.slice(AUTHORITY_NAME.length), authority: { certificate, key } };
+  const cluster = clusterOfAuthority(leaf.subject);
+  if (cluster === null) throw new UsageError(`${ca.name} was not made by "cordwood cert new"`);
+  return { dir, cluster, authority: { certificate, key } };
 }
 
 /** The CAs in `ca.crt`, the current one first. While one replaces another, there are two. */
@@ -377,17 +465,12 @@ function pemFile(file: string): PemSource {
   return { name: file, text: textOf(readFileSync(file)) };
 }
 
-/** Returns the certificate of a node or client in its directory. */
-function certificateAt(place: string): X509Certificate {
-  return certificatesIn(pemFile(path.join(place, 'tls.crt')))[0]!;
-}
-
 /** @throws UsageError if there already is a CA, because its certificates may be in use */
 function refuseAuthority(dir: string): void {
   const place = path.join(dir, 'ca');
   if (existsSync(place))
     throw new UsageError(
-      `${place} exists already: add certificates with "cordwood cert node" and "cordwood cert client", or choose another directory`,
+      `${place} exists already: add certificates with "cordwood cert host" and "cordwood cert client", or choose another directory`,
     );
 }
 
@@ -417,9 +500,15 @@ function replaceFile(file: string, text: string, mode: number): void {
   whenUnshared(() => renameSync(`${file}.new`, file));
 }
 
-function certificateDirectories(dir: string): string[] {
-  return readdirSync(dir, { withFileTypes: true })
-    .filter((entry) => entry.isDirectory() && existsSync(path.join(dir, entry.name, 'tls.crt')))
-    .map(({ name }) => path.join(dir, name))
-    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
+function certificatesOf({ dir, authority }: AuthorityDirectory): FoundCertificate[] {
+  return findCertificates(dir, authoritiesIn(authority));
+}
+
+/** Whether a certificate has the name that `--certs` reads, so that its key and CA are next to it. */
+function isOfDirectory(file: string): boolean {
+  return path.basename(file) === 'tls.crt';
+}
+
+function shownPath({ file }: FoundCertificate): string {
+  return isOfDirectory(file) ? path.dirname(file) : file;
 }

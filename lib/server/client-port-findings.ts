@@ -22,8 +22,8 @@ export function aboutClientName(
   const known = names.hosts.join(', ') || 'no address';
   const message =
     `${origin} does not name ${host}, this node's advertised client address (it covers ${known}), ` +
-    'so many clients will reject the certificate. Set --client-address to a name in the certificate, ' +
-    `or issue a new certificate: ${newCertificate(names.hosts, id, host)}`;
+    'so many clients will reject the certificate. Set --client-address (clientAddress) to a name in the certificate, ' +
+    `or issue a new certificate: ${newCertificate(names, id, host)}`;
   return [misfit('client', 'warning', message, host)];
 }
 
@@ -31,6 +31,6 @@ export function aboutClientName(
 export function aboutPlainClientPort({ host, port }: ListeningPort): Finding[] {
   if (isLoopback(host)) return [];
   const text =
-    'is open to the network without TLS: anyone on the network path can read the data. Add --certs';
+    'is open to the network without TLS: anyone on the network path can read the data. Add --certs (tls)';
   return [openPort('clients', `the client port, ${formatAddress(host, port)}, ${text}`)];
 }

@@ -1,12 +1,18 @@
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { X509Certificate } from 'node:crypto';
+import { mkdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
 import { CertificateStore } from '../../lib/transport/certificates/certificate-store.ts';
-import { createAuthority } from '../../lib/transport/certificates/issue-certificate.ts';
+import {
+  type CertificateRequest,
+  createAuthority,
+  issueCertificate,
+} from '../../lib/transport/certificates/issue-certificate.ts';
 import { savedText } from '../support/saved-text.ts';
 import { CommandHost } from './support/run-command.ts';
 import type { CommandResult } from './support/run-command.ts';
+import { writeCertificates } from '../transport/certificates/support/certificate-files.ts';
 import { testDir } from '../support/test-dir.ts';
 import { withoutLoadTime } from '../transport/certificates/support/load-time.ts';
 
@@ -93,6 +99,9 @@ t.test('impossible requests are refused before anything is written', async (t) =
   for (const [args, why] of [
     [['new', dir, '--nodes', '10.0.0.1,a b'], /neither a host name|not host:port|one address/],
     [['new', dir, '--nodes', '10.0.0.1', '--name', 'a/b'], /--name/],
+    [['new', dir], /name the hosts/],
+    [['new', dir, '--hosts', 'a', '--nodes', 'a'], /cannot be used with/],
+    [['new', dir, '--hosts', 'a:1,A.:2'], /has a twice/],
     [['client', dir, 'ci'], /begin with "cordwood cert new/],
   ] as const) {
     const { code, stderr } = await cert(...args);
@@ -137,4 +146,80 @@ t.test('show finds problems for which a node would refuse a certificate', async 
   writeFileSync(key, readFileSync(path.join(dir, 'node2', 'tls.key')));
   t.match(await cert('show', path.join(dir, 'node1')), { code: 1, stdout: /problem: .*is not the key/ });
   t.match(await cert('show', path.join(dir, 'node2')), { code: 0 });
+});
+
+t.test('the certificate of a host names no node, and gets its cluster from its CA', async (t) => {
+  const dir = path.join(testDir(t), 'certs');
+  t.match(await cert('new', dir, '--hosts', 'DB1.example.:12379+10.0.0.1,ca', '--name', 'shop'), { code: 0 });
+  t.match(await cert('host', dir, 'fd00::3', 'db3'), { code: 0 });
+  for (const command of ['renew', 'replace-ca', 'renew', 'retire-ca']) {
+    t.match(await cert(command, dir), { code: 0 }, command);
+    for (const [place, ...hosts] of [
+      ['host-db1.example', 'db1.example', '10.0.0.1'],
+      ['host-ca', 'ca'],
+      ['host-fd00__3', 'fd00::3', 'db3'],
+    ]) {
+      const store = await CertificateStore.open({ certs: path.join(dir, place!) }, { port: 'peer' });
+      store.close();
+      const { names, cluster } = store.current;
+      t.strictSame(
+        [names.nodeId, names.hosts, cluster],
+        [null, [...hosts, 'localhost', '127.0.0.1', '::1'], 'shop'],
+      );
+    }
+  }
+  const shared = createAuthority('a company', 100);
+  const issued = issueCertificate(shared, {
+    commonName: 'a',
+    hosts: ['a'],
+    usages: ['server', 'client'],
+    days: 1,
+  });
+  const certs = writeCertificates(path.join(dir, 'other'), issued, shared.certificate);
+  const store = await CertificateStore.open({ certs }, { port: 'peer' });
+  store.close();
+  t.equal(store.current.cluster, null, 'another CA may serve several clusters');
+});
+
+t.test('renew renews all that its CA has issued, or fails and names what it has skipped', async (t) => {
+  const dir = path.join(testDir(t), 'certs');
+  await cert('new', dir, '--hosts', 'db1');
+  const read = (file: string): string => readFileSync(path.join(dir, file), 'utf8');
+  const own = { certificate: read('ca/ca.crt'), key: read('ca/ca.key') };
+  const put = (place: string, request: Partial<CertificateRequest>, from = own): string => {
+    const issued = issueCertificate(from, {
+      commonName: 'x',
+      hosts: ['x'],
+      usages: ['server', 'client'],
+      days: 1,
+      ...request,
+    });
+    writeCertificates(path.join(dir, place), issued, from.certificate);
+    return issued.certificate;
+  };
+  const stranger = createAuthority('another', 100);
+  put('staging/node1', {}, stranger);
+  const deep = put('eu/pods', { hosts: ['*.pods', '10.0.0.1'], usages: ['server'] });
+  symlinkSync(dir, path.join(dir, 'eu', 'loop'));
+  t.match(await cert('renew', dir), { code: 0, stderr: /^$/ });
+  const [before, after] = [deep, read('eu/pods/tls.crt')].map((pem) => new X509Certificate(pem));
+  t.ok(Date.parse(after!.validTo) > Date.parse(before!.validTo));
+  t.strictSame([after!.subjectAltName, after!.keyUsage], [before!.subjectAltName, before!.keyUsage]);
+
+  writeFileSync(path.join(dir, 'pods.pem'), deep);
+  put('foreign', { uris: ['cordwood://other/node/1'] }, stranger);
+  put('mesh', { uris: ['spiffe://mesh/db'] });
+  put('nameless', { hosts: [] });
+  put('torn', {});
+  writeFileSync(path.join(dir, 'torn', 'tls.crt'), '');
+  const skipped = ['foreign/tls.crt', 'mesh/tls.crt', 'nameless/tls.crt', 'pods.pem', 'torn/tls.crt'];
+  const [kept, old] = [skipped.map(read), read('host-db1/tls.crt')];
+  const { code, stderr } = await cert('renew', dir);
+  t.equal(code, 1);
+  t.strictSame(
+    Array.from(stderr.matchAll(/(\S+) was not renewed/g), ([, file]) => path.relative(dir, file!)),
+    skipped,
+  );
+  t.strictSame(skipped.map(read), kept);
+  t.not(read('host-db1/tls.crt'), old, 'the others are renewed');
 });

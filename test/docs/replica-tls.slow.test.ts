@@ -1,19 +1,16 @@
 // Follows "TLS for replicas" in docs/security.md, with all three hosts on this one.
 import t from '../support/tap.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { lacksOpenssl } from '../transport/certificates/support/openssl.ts';
 import { section } from './support/fences.ts';
 import { Workplace } from './support/workplace.ts';
 
 const codeOf = (title: string): string => section('docs/security.md', title).blocks[0]!.code;
 
-t.test('a replica keeps its certificate when it gets a new ID', { skip: lacksOpenssl }, async (t) => {
+t.test('a replica keeps its certificate when it gets a new ID', async (t) => {
   const place = await Workplace.open(t);
   const commands = `set -e
-    cordwood cert new certs --nodes db1.example --name shop
-    cordwood token new app --rights read,write --auth auth.json
-    cordwood cert client certs app
-    ${codeOf('TLS for replicas').replace('db1.example', 'localhost')}`;
+    ${codeOf('1. Make certificates and tokens').replace('db1.example', 'localhost')}
+    ${codeOf('Client certificates')}`;
   const issued = await place.shell(commands);
   t.equal(issued.code, 0, issued.stderr);
 
@@ -22,12 +19,12 @@ t.test('a replica keeps its certificate when it gets a new ID', { skip: lacksOpe
     .replace('id: 1', 'autopilot: true')
     .replaceAll(/db(\d)\.example:12379/g, (_, n: string) => `localhost:${ports[Number(n) - 1]!}`)
     .replace("'db1.example:12380'", '`localhost:${port}`')
-    .replace("host: '0.0.0.0', port: 12380", "host: 'localhost', port")
+    .replace("host: '::', port: 12380", "host: 'localhost', port")
     .replace("'app-data'", 'dataDir')
     .replace('/etc/cordwood/auth.json', 'auth.json')
-    .replace('/etc/cordwood', 'certs/localhost')
+    .replace('/etc/cordwood', 'certs/host-localhost')
     .replace('tls: { certs }', 'tls: { certs, loopback: true }')
-    .replace('tls: { certs }', "tls: { certs, clients: 'require-all', cluster: 'shop' }");
+    .replace('tls: { certs }', "tls: { certs, clients: 'require-all' }");
   const imports = /^import .*$/gm;
   const { code, stdout, stderr } = await place.module(`
     import { Client } from 'cordwood';

@@ -20,6 +20,7 @@ const LAST: readonly Server[] = ['db1', 'db2', 'db4'];
 const BACKUP = '/mnt/cordwood-backup';
 /** A shell ends a command at an `&` that is not quoted. */
 const BACKUP_URL = `file://${BACKUP}/this&that`;
+const withOwnBackup = (settings: string): string => settings.replace(/s3:[^'\n]*/, BACKUP_URL);
 const PLAIN_CLIENT = `const client = await Client.connect({ addresses: ${JSON.stringify(FIRST.map((server) => `${server}.example:12380`))} });`;
 
 function skip(why: string): never {
@@ -73,7 +74,7 @@ ${code}
   async follow(blocks: readonly Fence[], servers = FIRST): Promise<void> {
     for (const { language, code, name } of blocks)
       if (language === 'sh') await this.type(code);
-      else if (language === 'ini') for (const server of servers) services.set(server, code);
+      else if (language === 'ini') for (const server of servers) services.set(server, withOwnBackup(code));
       else if (language === 'js') await startClient(code);
       else throw new Error(`this test does not know what a reader does with ${name}`);
   }
@@ -155,7 +156,7 @@ async function install(): Promise<void> {
   await shell(`install -d -m 1777 '${new URL(BACKUP_URL).pathname}'`);
   for (const server of FIRST) {
     await shell(installation.replace('useradd', 'id cordwood || useradd'), server);
-    services.set(server, settings.replace(/s3:[^'\n]*/, BACKUP_URL));
+    services.set(server, withOwnBackup(settings));
   }
 }
 
@@ -176,6 +177,8 @@ await step('start a new cluster with TLS and tokens', async (t) => {
     { code: 2, stderr: /peer port.*--certs.*--trusted-network/ },
     'a host name that leads to the network is refused, too',
   );
+  // The page has the complete settings.
+  for (const server of FIRST) await shell(': > /etc/cordwood/cordwood.env', server);
   await security.follow(blocksOf('In ten minutes'));
   await checkIsClosed(t);
   t.equal(await shell('stat -c %U /var/lib/cordwood/auto', 'db1'), 'cordwood\n');
@@ -277,7 +280,9 @@ await step('log in to the dashboard by name', async (t) => {
 
 await step('change a token, the certificates and the CA, while a stranger tries the ports', async (t) => {
   const termsBefore = termsSeen();
-  const [, cluster] = /of cluster (\S+)/.exec(await shell('cordwood cert show certs/node1'))!;
+  const [, cluster] = /Cordwood cluster (\S+)/.exec(
+    await shell('cordwood cert show certs/host-db1.example'),
+  )!;
   const told = askAsStranger(hosts, cluster!, FIRST);
   told.catch(() => undefined);
   await shell('cp -r certs/ca old-ca; cp app.token old.token');
@@ -310,7 +315,7 @@ await step('change a token, the certificates and the CA, while a stranger tries 
 
 /** Edits `nodes.sh` as the pages ask after a change of the members, and loads it again. */
 async function listNodes(nodes: string): Promise<void> {
-  const addresses = nodes.replaceAll(/\d+:(\S+)/g, '$1:12380').replaceAll(' ', ',');
+  const addresses = nodes.replaceAll(/\S+/g, '$&:12380').replaceAll(' ', ',');
   await security.type(`sed -i '1s/(.*)/(${nodes})/; 2s/=.*/=${addresses}/' nodes.sh; . ./nodes.sh`);
 }
 
@@ -329,25 +334,31 @@ await step('replace a dead host', async (t) => {
   t.notMatch(session, 'unknownHost', 'the dashboard accepts the name of the new host');
 });
 
-const forNode5 = (code: string): string => code.replaceAll('db4', 'db3').replaceAll(/(?<=node| )4\b/g, '5');
+const forNode5 = (code: string): string => code.replaceAll('db4', 'db3').replaceAll(/(?<= )4\b/g, '5');
 
-await step('add a host that has lost its data, and whose certificate has another ID', async (t) => {
+async function withoutKeyOfCa(follow: () => Promise<unknown>): Promise<void> {
+  await shell('mv certs/ca/ca.key in-the-safe.key');
+  await follow();
+  await shell('mv in-the-safe.key certs/ca/ca.key');
+}
+
+await step('add a host that has lost its data, with its old certificate', async (t) => {
   await shell('rm -r /var/lib/cordwood/auto', 'db3');
   const terminal = new Terminal();
-  await terminal.type(/^export .*/.exec(certify)![0]);
-  t.match(await terminal.type(forNode5(join)), /^5\twaiting/m);
-  for (const code of [certify, quoted(ADD, 'cordwood reload'), quoted(ADD, 'cordwood member add')])
-    await terminal.type(forNode5(code));
+  await withoutKeyOfCa(async () => {
+    t.match(await terminal.type(forNode5(join)), /^5\twaiting/m);
+    await terminal.type(forNode5(quoted(ADD, 'cordwood member add')));
+  });
   t.strictSame(await voters(), ['1 voter db1', '2 voter db2', '4 voter db4', '5 voter db3']);
 });
 
-await step('renew the certificate of a host whose number is not its ID', async (t) => {
+await step('renew the certificates after these changes', async (t) => {
   const onDb3 = (): Promise<string> => shell('cat /etc/cordwood/tls.crt', 'db3');
   const before = await onDb3();
-  await listNodes('1:db1.example 2:db2.example 4:db4.example 5:db3.example');
+  await listNodes('db1.example db2.example db4.example db3.example');
   await security.follow(blocksOf('Renew certificates'));
   t.not(await onDb3(), before);
-  t.equal(await onDb3(), await shell('cat certs/node5/tls.crt'));
+  t.equal(await onDb3(), await shell('cat certs/host-db3.example/tls.crt'));
 });
 
 await step('remove a host', async (t) => {
@@ -374,7 +385,7 @@ await step('restore the backup as root', async (t) => {
   services.start('db1');
   await until('the node to wait', () => services.logOf('db1').includes('cordwood restore'));
 
-  await new Terminal().follow(blocksOf('Restore on separate hosts'), LAST);
+  await withoutKeyOfCa(() => new Terminal().follow(blocksOf('Restore on separate hosts'), LAST));
   await listNodes(/^nodes=\((.*)\)/.exec(codeOf('Restore on separate hosts')[0]!)![1]!);
   await allReady();
   for (const client of clients) await startClient(codeOfClient.get(client)!);

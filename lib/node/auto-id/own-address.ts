@@ -83,7 +83,7 @@ export async function findReplicaAddresses(
     return [formatAddress(continued, parseAddress(list[0]!).port)];
   const none =
     `${WAITING}: none of ${list.join(', ')} is an address of this ` +
-    'host: if that is not going to change, set peerAddress';
+    'host: if that is not going to change, set peerAddress (--peer-address)';
   return [none, ...unknown].join('; ');
 }
 

@@ -303,7 +303,7 @@ function commandFor({ about, addresses, code, localData, message }: AdvisedFindi
   if (/^(?:STACK|QUEUE|SCHEDULE)_/.test(code)) return null;
   // Some messages end with the exact command that solves the problem.
   const [inMessage] =
-    /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the host of ))/.exec(
+    /\bcordwood (?:member replace \d+|(?:member add|member set|cert node|cert host) [^;]*?(?=$| on the host of ))/.exec(
       message,
     ) ?? [];
   const command = code === 'RUNS_HELD' ? heldRunsCommand(message) : (inMessage ?? COMMANDS[code]);

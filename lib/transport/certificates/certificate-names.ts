@@ -18,6 +18,25 @@ const NODE = /^cordwood:\/\/([^/]+)\/node\/([1-9]\d{0,15})$/;
 const ENTRY = /([\w ]+):("(?:[^"\\]|\\.)*"|[^,]*)(?:, |$)/gy;
 const USER = /^cordwood:\/\/([^/]+)\/user\/([^/]+)$/;
 
+const AUTHORITY_NAME = 'Cordwood cluster ';
+
+/** Returns the common name of a CA that serves only this cluster. */
+export function authorityName(cluster: string): string {
+  return AUTHORITY_NAME + cluster;
+}
+
+/** Returns the cluster in the subject of such a CA; null for any other CA, which may serve several. */
+export function clusterOfAuthority(subject = ''): string | null {
+  const start = `CN=${AUTHORITY_NAME}`;
+  return subject.startsWith(start) ? subject.slice(start.length) : null;
+}
+
+/** Whether a certificate has names that `certificateNames` leaves out. */
+export function hasOtherNames(alternativeNames = ''): boolean {
+  const { hosts, cluster } = certificateNames(alternativeNames);
+  return [...alternativeNames.matchAll(ENTRY)].length > hosts.length + (cluster === null ? 0 : 1);
+}
+
 /** Returns the name that identifies a node in its certificate. */
 export function nodeUri(cluster: string, nodeId: number): string {
   return `cordwood://${cluster}/node/${nodeId}`;

@@ -200,7 +200,7 @@ function certificateFault(
     return `${whose} presented no certificate: start that node with --certs and its own node certificate`;
   const names = certificateNames(leaf.subjectAltName);
   if (names.user !== null)
-    return `${whose} presented a client certificate (${names.user}): give that node its own node certificate (cordwood cert node)`;
+    return `${whose} presented a client certificate (${names.user}): give that node its own node certificate (cordwood cert host)`;
   if (fault !== null) return `the certificate of ${whose} ${invalidText(leaf, fault, judge, now)}`;
   if (names.nodeId !== null) {
     if (judge.names.cluster !== null && names.cluster !== judge.names.cluster)

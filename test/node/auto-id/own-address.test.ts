@@ -52,7 +52,10 @@ t.test('the addresses of replicas', async (t) => {
   });
   t.strictSame(await findReplicaAddresses(pods, pod('app-1')), ['app-1.app:7301'], 'without a name server');
   t.strictSame(await findReplicaAddresses(pods, pod('app-12')), ['app-12.app:7301'], 'a pod beyond the list');
-  t.match(await findReplicaAddresses(pods, pod('web-1')), /set peerAddress; not known yet/);
+  t.match(
+    await findReplicaAddresses(pods, pod('web-1')),
+    /set peerAddress \(--peer-address\); not known yet/,
+  );
   const here = ['127.0.0.1:7301', '10.0.0.9:7302'];
   t.strictSame(await findReplicaAddresses([...here, '10.0.0.8:7301'], pod('127')), here);
 });

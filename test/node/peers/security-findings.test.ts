@@ -101,7 +101,7 @@ t.test('a certificate must contain the addresses of its node', (t) => {
   ]);
   t.match(
     aboutNodeName(foreign, 1, 'db1.rack.example:12379').map(short),
-    [['CERT_NAME', 'warning', /they refuse the certificate.*cordwood cert node DIR 1 db1\.rack\.example$/]],
+    [['CERT_NAME', 'warning', /they refuse the certificate.*cordwood cert host DIR db1\.rack\.example$/]],
     'a wildcard does not count between nodes',
   );
   t.strictSame(aboutClientName(foreign, 1, 'db1.rack.example:12380'), []);
