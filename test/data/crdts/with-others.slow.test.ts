@@ -69,6 +69,11 @@ t.test('on one node', async (t) => {
   });
   await t.rejects(work, { code: 'UNSUPPORTED', outcome: 'not_applied' });
   t.equal(await client.map('m').get('k'), undefined);
+  const addInside = (independent: boolean): Promise<unknown> =>
+    client.transaction(() => client.merged.counter('inside').add(1, { independent }));
+  await t.rejects(addInside(false), { code: 'UNSUPPORTED', message: /independent: true/ });
+  await addInside(true);
+  t.equal(await client.merged.counter('inside').get(), 1);
   const closing = Client.local(node);
   await Promise.all([closing.merged.counter('c').add(1), closing.close()]);
   t.equal(await client.merged.counter('c').get(), 1, 'a close sends the earlier change');

@@ -35,7 +35,6 @@ t.test('a write through the client is refused in the first attempt, and shows th
     [() => client.stack('s').pushMany([1, 2]), 'tx.stack("s").push(…)'],
     [() => job.ack(), 'tx.ack(job)'],
     [() => client.topic('news', { durable: false }).publish(1), 'independent: true'],
-    [() => client.merged.counter('likes').add(1), 'independent: true'],
     [() => client.workflow('flow').start(1), 'tx.workflow'],
     [() => client.transaction((tx) => tx.map('m').put('k', 1)), 'Pass tx'],
     [() => rival.transaction(() => client.map('m').put('k', 1)), 'tx.map("m")'],
@@ -68,7 +67,6 @@ t.test('a write with a key runs once, and an independent one in each attempt', a
     await client.transaction((tx) => tx.counter('independent').add(10), INDEPENDENT);
     await client.cache('set', { ttlMs: 60_000, maxBytes: 10_000 }).set('k', 1, { idempotencyKey: 'set' });
     await client.rateLimiter('exact', { limit: 5, perMs: 60_000 }).take('k', INDEPENDENT);
-    await client.merged.counter('views').add(1, INDEPENDENT);
     await flow.start(1, { id: 'run', idempotencyKey: 'start' });
     await flow.send('run', 'event', 1, { idempotencyKey: 'event' });
   };
