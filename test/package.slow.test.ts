@@ -122,6 +122,7 @@ t.test('an ES module, on the versions of Node that have what it needs', async (t
     t.equal(nodeProblem(version), null, version);
   for (const version of ['0.12.18', '20.20.2', '24.17.0', '25.9.9', '26.3.1', '26.9.0'])
     t.match(nodeProblem(version), `Node ${version} is not supported`);
+  t.equal(nodeProblem('26.5.1', false), null, 'the version that Deno claims');
 });
 
 t.test('the command says in one line that Node is too old', async (t) => {
