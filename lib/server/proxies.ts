@@ -20,7 +20,12 @@ export function nameRemote(socket: Socket, remote: Remote): void {
 /** Returns the address of the client. Behind a proxy, that is the one in its PROXY header, if there was one. */
 export function remoteOf(socket: Socket): Remote {
   const raw = connectionBelow(socket);
-  return named.get(raw ?? socket) ?? { address: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 };
+  return (
+    named.get(raw ?? socket) ?? {
+      address: unmapped(socket.remoteAddress ?? ''),
+      port: socket.remotePort ?? 0,
+    }
+  );
 }
 
 /** `address:port` for people. */
