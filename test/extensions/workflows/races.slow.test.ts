@@ -275,6 +275,10 @@ t.test('continueAsNew keeps the events that waits have taken and no code has rea
       (run, wait) => run.race('race', { a: () => wait, b: () => 0 }).then(() => wait),
       [2],
     ],
+    'awaited beside other steps': [
+      (run, wait) => Promise.all([wait, run.step('a', () => 0).then(() => run.step('b', () => 0))]),
+      [2],
+    ],
     handled: [(_, wait) => void wait.finally(() => 0), [2]],
     'handled, with a catch': [(_, wait) => void wait.then(() => 0).catch(() => 0), [2]],
     'only caught': [(_, wait) => void wait.catch(() => 0), [1, 2]],
@@ -347,6 +351,7 @@ t.test(
     };
     const lose = (run: WorkflowRun, stopped: Promise<unknown>): Promise<never> =>
       run.race('race', { stopped: () => stopped, due: () => 0 }).then(() => next(run));
+    const first = (...all: Promise<unknown>[]) => Promise.race(all);
     const codes: Record<string, (run: WorkflowRun, isLast: boolean) => unknown> = {
       callback: (run, isLast) => (isLast ? run.waitFor('stop') : lose(run, run.waitFor('stop').then(String))),
       function: (run, isLast) =>
@@ -363,6 +368,14 @@ t.test(
       plain: async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         await Promise.race([run.waitFor('stop'), run.step('due', () => 0)]);
+        return next(run);
+      },
+      'plain, in a helper': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        await first(
+          run.waitFor('stop'),
+          run.step('due', () => 0),
+        );
         return next(run);
       },
     };

@@ -18,7 +18,11 @@ interface Read {
   isFollowed: boolean;
 }
 
-type OnRead = (origin: Read | undefined, hasCallback: boolean) => Read;
+interface Watcher {
+  onRead(origin: Read | undefined, hasCallback: boolean): Read;
+  /** The promise has been given to `Promise.race` or `Promise.any`. */
+  onPlainRace(): void;
+}
 
 interface Wait {
   /** Those with a callback. */
@@ -30,13 +34,13 @@ interface Wait {
 /** A promise that tells when it is read, as do those that follow from it. Unlike with a plain one, `await` calls its `then`. */
 class WatchedPromise extends Promise<unknown> {
   readonly #result: Promise<unknown>;
-  readonly #onRead: OnRead;
+  readonly #watcher: Watcher;
   readonly #origin: Read | undefined;
 
-  constructor(result: Promise<unknown>, onRead: OnRead, origin?: Read) {
+  constructor(result: Promise<unknown>, watcher: Watcher, origin?: Read) {
     super(() => undefined);
     this.#result = result;
-    this.#onRead = onRead;
+    this.#watcher = watcher;
     this.#origin = origin;
   }
 
@@ -44,16 +48,26 @@ class WatchedPromise extends Promise<unknown> {
     return Promise;
   }
 
+  /**
+   * A race reads this from each of its promises. Its later call of `then` looks like that of an `await`, and the workflow's source
+   * does not show a race inside a helper, so the caller's frame is the only evidence.
+   */
+  get ['constructor'](): typeof WatchedPromise {
+    if (#watcher in this && /^ +at Promise\.(?:race|any) \(<anonymous>\)$/m.test(new Error().stack ?? ''))
+      this.#watcher.onPlainRace();
+    return WatchedPromise;
+  }
+
   override then<Done = unknown, Failed = never>(
     onDone?: Handler<unknown, Done>,
     onFailed?: Handler<unknown, Failed>,
   ): Promise<Done | Failed> {
-    const read = this.#onRead(this.#origin, typeof onDone === 'function');
+    const read = this.#watcher.onRead(this.#origin, typeof onDone === 'function');
     const result = this.#result;
     const unlessLost = (): Promise<unknown> => (isLost(read) ? new Promise(() => undefined) : result);
     const source =
       read.earlier === undefined && read.reader !== undefined ? result.then(unlessLost, unlessLost) : result;
-    return new WatchedPromise(source.then(onDone, onFailed), this.#onRead, read) as Promise<Done | Failed>;
+    return new WatchedPromise(source.then(onDone, onFailed), this.#watcher, read) as Promise<Done | Failed>;
   }
 }
 
@@ -71,7 +85,7 @@ export interface Unread {
  */
 export class UnreadEvents {
   readonly #branches: Branches;
-  readonly #hasPlainRace: boolean;
+  #hasPlainRace: boolean;
   readonly #waits = new Map<Step, Wait>();
   /** The races that have ended, in that order. */
   readonly #races: Step[] = [];
@@ -86,13 +100,16 @@ export class UnreadEvents {
   watch(step: Step, result: Promise<unknown>): Promise<unknown> {
     const wait: Wait = { reads: [] };
     this.#waits.set(step, wait);
-    return new WatchedPromise(result, (origin, hasCallback) => {
-      const earlier = origin?.hasCallback === true ? origin : origin?.earlier;
-      if (earlier !== undefined && hasCallback) earlier.isFollowed = true;
-      const reader = this.#branches.current;
-      const read = { reader, at: this.#races.length, hasCallback, earlier, isFollowed: false };
-      if (hasCallback) wait.reads.push(read);
-      return read;
+    return new WatchedPromise(result, {
+      onRead: (origin, hasCallback) => {
+        const earlier = origin?.hasCallback === true ? origin : origin?.earlier;
+        if (earlier !== undefined && hasCallback) earlier.isFollowed = true;
+        const reader = this.#branches.current;
+        const read = { reader, at: this.#races.length, hasCallback, earlier, isFollowed: false };
+        if (hasCallback) wait.reads.push(read);
+        return read;
+      },
+      onPlainRace: () => (this.#hasPlainRace = true),
     });
   }
 
