@@ -16,7 +16,7 @@ export const RECOMMENDED = `
   GroupLimits Recurrence Schedule ScheduleOptions ScheduleStats CronJob CronOptions CronWork
   RetryAfterError RunHold RunMismatch RunningStep StepChange RunMapOptions RunReuseOptions RunSendOptions RunCancelOptions
   Workflow WorkflowRun WorkflowCode WorkflowOptions WorkflowWorkOptions WorkflowInTransaction RunStartOptions RunListOptions
-  RunCallOptions RunRetryOptions RunCommandOptions RunState RunSummary RunInfo RunDetails RunFailure StepInfo StepContext StepOptions StepError EventOptions ChildOptions RaceWinner
+  RunCallOptions RunChangeOptions RunRetryOptions RunCommandOptions RunState RunSummary RunInfo RunDetails RunFailure StepInfo StepContext StepOptions StepError EventOptions ChildOptions RaceWinner
   ReplicatedMap MapEntry MapEvent MapInfo MapPage MapListOptions PutOptions DeleteOptions WatchOptions KeepOptions
   KeptEntry Lock HeldLock Election AcquireOptions LockHolder LockInfo LockState LockWaiter
   Counter AddOptions CounterInfo ExpiringCount Stack StackInfo StackBound StackPushOptions StackRangeOptions StackWorkOptions StackHandlerContext Merged MergedCounter MergedMap MergedSet MergedInfo

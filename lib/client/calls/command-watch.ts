@@ -17,11 +17,13 @@ export interface WatchedWrite {
 export interface WatchedCaller {
   /** Whether the leader holds back writes for it. Its calls must not wait for those, because they wait for its commit. */
   readonly isHolding: boolean;
+  /** Like `isHolding`, if `client` is the transaction's own, whose earlier writes have ended by then. */
+  isHoldingFor(client: object): boolean;
   /** Returns how a write is to be sent, or the error that refuses it. */
   admit(write: WatchedWrite): 'inOrder' | 'overtaking' | CordwoodError;
   /** A command with this idempotency key has its result. */
   noteAnswered(client: object, idempotencyKey: string): void;
-  /** Called before a write that would wait behind those that the leader holds back. */
+  /** Called before a call that would wait behind those that the leader holds back. */
   endHolds(): void;
 }
 
@@ -44,4 +46,11 @@ export function watchedCaller(): WatchedCaller | undefined {
 export function unwatched<T>(run: () => T): T {
   const { watcher } = commandWatch;
   return watcher?.caller() === undefined ? run() : watcher.outside(run);
+}
+
+/** Runs a change of several commands. If it `isIndependent`, a transaction's function may make all of them. */
+export function asDeclared<T>(isIndependent: boolean | undefined, change: () => T): T {
+  if (isIndependent !== true) return change();
+  watchedCaller()?.endHolds();
+  return unwatched(change);
 }

@@ -48,12 +48,16 @@ export interface RunCallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** Options of `workflow.start` and `workflow.send`. */
-export interface RunCommandOptions extends RunCallOptions {
-  /** A retry with this key has no further effect. */
-  readonly idempotencyKey?: string | undefined;
+/** Options of the calls that change a run. */
+export interface RunChangeOptions extends RunCallOptions {
   /** Allows the call inside the function of a transaction, where it runs once for each attempt. */
   readonly independent?: boolean | undefined;
+}
+
+/** Options of `workflow.start` and `workflow.send`. */
+export interface RunCommandOptions extends RunChangeOptions {
+  /** A retry with this key has no further effect. */
+  readonly idempotencyKey?: string | undefined;
 }
 
 /** Options of `workflow.send`. */
@@ -85,13 +89,13 @@ export interface RunReuseOptions {
 }
 
 /** Options of `workflow.cancel`. */
-export interface RunCancelOptions extends RunCallOptions {
+export interface RunCancelOptions extends RunChangeOptions {
   /** Ends the run immediately without undoing its steps, even if its workflow has `undoOnCancel`. */
   readonly force?: boolean | undefined;
 }
 
 /** Options of `workflow.retry`. */
-export interface RunRetryOptions extends RunCallOptions {
+export interface RunRetryOptions extends RunChangeOptions {
   /**
    * Also retries the failed steps with these names, even though later steps have started. With an empty list, the
    * code is only replayed.

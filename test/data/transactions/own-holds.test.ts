@@ -76,6 +76,12 @@ t.test('a write that keeps its order ends the hold', async (t) => {
     const { isPrompt } = await race((client) => (++attempts === 1 ? Promise.resolve() : call(client)));
     t.ok(isPrompt, name);
   }
+  let attempts = 0;
+  const write = calls['a new key']!;
+  const full = await race((client) => (++attempts === 1 ? Promise.resolve() : write(client)), {
+    maxOutstanding: 8,
+  });
+  t.ok(full.isPrompt, 'the held writes fill the wire');
 });
 
 t.test('a read still sees a write that the function has not awaited', async (t) => {
@@ -86,6 +92,29 @@ t.test('a read still sees a write that the function has not awaited', async (t) 
     t.equal((await Promise.all([own.put('k', keys, { idempotencyKey }), own.get('k')]))[1], keys);
   });
 });
+
+t.test(
+  "a read through another client sees that client's held write, and does not wait for the hold",
+  async (t) => {
+    const bank = await new Bank().open();
+    const { simulation } = bank;
+    const other = simulation.client().map('stock');
+    let attempts = 0;
+    const ended = simulation.client().transaction(async (tx) => {
+      await tx.map('stock').get('apples');
+      if (++attempts === 1) await other.put('apples', 0);
+      await bank.sleep(attempts < 3 ? 1500 : 0);
+      if (attempts === 2) {
+        const sinceMs = simulation.nowMs;
+        t.equal(await other.get('apples'), 2);
+        t.ok(simulation.nowMs - sinceMs < PROMPT_MS);
+      }
+      tx.map('reports').put('latest', 1);
+    });
+    await simulation.until('the hold', () => attempts === 2, 10_000);
+    await bank.done(Promise.all([other.put('apples', 2), ended]));
+  },
+);
 
 t.test('the renewal of a kept entry waits for no hold, or for a third of its time', async (t) => {
   for (const [key, maxMs] of [

@@ -465,6 +465,25 @@ t.test("the reads of a workflow leave the snapshots of the program's own transac
   t.strictSame([attempts, seen], [1, [undefined, undefined]]);
 });
 
+t.test("a transaction's function may change a run only if it declares that", async (t) => {
+  const flow = client.workflow('declared');
+  const independent = true;
+  await flow.start(null, { id: 'd' });
+  await flow.send('d', 'event');
+  await t.rejects(
+    client.transaction(() => flow.cancel('d')),
+    { code: 'UNSUPPORTED' },
+  );
+  t.equal((await flow.get('d'))!.state, 'running');
+  const results = await client.transaction(async () => [
+    await flow.resumeAll({ independent }),
+    await flow.cancel('d', { independent }),
+    await flow.start(null, { id: 'd', reuseId: true, independent }),
+    await flow.delete('d', { independent }),
+  ]);
+  t.strictSame([results, await flow.get('d')], [[0, true, 'd', true], undefined]);
+});
+
 t.test('schemas check inputs and events, and wrong arguments are refused', async (t) => {
   const number: StandardSchema<number> = {
     '~standard': {

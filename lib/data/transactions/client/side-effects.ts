@@ -60,8 +60,8 @@ export interface Hold {
  * What one run of a transaction's function does besides using `tx`. A write through the transaction's own client is refused unless
  * it is safe to repeat. Other clients may belong to other clusters, so their writes are external effects like any other.
  *
- * No call of the function may wait for the writes that the leader holds back for it. Reads skip them, and so do the writes that need
- * no order. Any other write ends the hold.
+ * No call of the function may wait for the writes that the leader holds back for it. Its own client's reads skip them, and so do the
+ * writes that need no order. Any other call that would wait ends the hold.
  */
 export class SideEffects implements WatchedCaller {
   /** The uses of idempotency keys by its client during the previous attempt, by their numbers in `RunningKeys`. */
@@ -106,6 +106,10 @@ export class SideEffects implements WatchedCaller {
 
   get isHolding(): boolean {
     return this.#hold !== null || this.#outer?.isHolding === true;
+  }
+
+  isHoldingFor(client: object): boolean {
+    return this.isHolding && this.of(client) !== undefined;
   }
 
   /** Runs the function. Call `unwatch` when it has ended. */

@@ -24,6 +24,7 @@ import { gatherRemains } from './remains.ts';
 import type { NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
 import { jobsOfRun } from './untaken-job.ts';
+import { asDeclared } from '../../../client/calls/command-watch.ts';
 
 /* Changes of runs that the handle, HTTP and the workers share, and that are more than one call of `RunEdit`. */
 
@@ -92,8 +93,9 @@ async function removeEnded(
   const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1, { signal, timeoutMs })).entries;
   if (found === undefined || found.value.state === 'running' || found.value.isLost === true) return;
   if (found.value.state === 'failed' && found.value.isCancelling === true) return;
-  await removeRun(store, id, { signal, timeoutMs, independent: true }, (edit) =>
-    edit.requireHead(found.revision),
+  // A transaction's function gets here only if it may make the start.
+  await asDeclared(true, () =>
+    removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)),
   ).catch((error: unknown) => {
     if (!hasCode(error, 'CONFLICT')) throw error;
     // A worker or another caller has changed the run meanwhile.

@@ -28,6 +28,7 @@ import { checkName, checkScheduleName, checkSize, MAX_VALUE_BYTES } from '../lim
 import type {
   AnyEvents,
   RunCallOptions,
+  RunChangeOptions,
   RunCancelOptions,
   RunCommandOptions,
   RunDetails,
@@ -53,13 +54,15 @@ import { awaitEnd, getRun, inspectRun, listHeld, listRuns, resultOf } from './ru
 import { RunStore } from './run-store.ts';
 import { captureValue } from '../../../util/capture-value.ts';
 import { checkArguments } from '../../../client/calls/check-arguments.ts';
+import { asDeclared } from '../../../client/calls/command-watch.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
-const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText, independent: flag };
+const CHANGE_RULES: Rules<RunChangeOptions> = { ...CALL_RULES, independent: flag };
+const COMMAND_RULES = { ...CHANGE_RULES, idempotencyKey: filledText };
 const SEND_RULES: Rules<RunSendOptions> = { ...COMMAND_RULES, untilReceived: flag };
 const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES, reuseId: flag };
 const RETRY_RULES: Rules<RunRetryOptions> = {
-  ...CALL_RULES,
+  ...CHANGE_RULES,
   steps: filledTexts('a list of step names'),
 };
 const RESULT_RULES: Rules<RunCallOptions> = {
@@ -223,8 +226,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    */
   async cancel(id: string, options: RunCancelOptions = {}): Promise<boolean> {
     checkArguments('workflow.cancel', arguments, 1);
-    checkId(id, options, { ...CALL_RULES, force: flag });
-    return cancelRun(this.#store, id, options);
+    checkId(id, options, { ...CHANGE_RULES, force: flag });
+    return asDeclared(options.independent, () => cancelRun(this.#store, id, options));
   }
 
   /**
@@ -241,7 +244,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     checkArguments('workflow.retry', arguments, 1);
     checkId(id, options, RETRY_RULES);
     const { steps, ...call } = options;
-    return retryRun(this.#store, id, steps, call);
+    return asDeclared(options.independent, () => retryRun(this.#store, id, steps, call));
   }
 
   /**
@@ -250,10 +253,10 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    *
    * @throws CordwoodError `NOT_FOUND`
    */
-  async resume(id: string, options: RunCallOptions = {}): Promise<boolean> {
+  async resume(id: string, options: RunChangeOptions = {}): Promise<boolean> {
     checkArguments('workflow.resume', arguments, 1);
-    checkId(id, options, CALL_RULES);
-    return endHold(this.#store, id, 'resume', options);
+    checkId(id, options, CHANGE_RULES);
+    return asDeclared(options.independent, () => endHold(this.#store, id, 'resume', options));
   }
 
   /**
@@ -261,24 +264,24 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    *
    * @throws CordwoodError `NOT_FOUND`
    */
-  async fail(id: string, options: RunCallOptions = {}): Promise<boolean> {
+  async fail(id: string, options: RunChangeOptions = {}): Promise<boolean> {
     checkArguments('workflow.fail', arguments, 1);
-    checkId(id, options, CALL_RULES);
-    return endHold(this.#store, id, 'fail', options);
+    checkId(id, options, CHANGE_RULES);
+    return asDeclared(options.independent, () => endHold(this.#store, id, 'fail', options));
   }
 
   /** Resumes all held runs. Resolves to the number of runs resumed. */
-  async resumeAll(options: RunCallOptions = {}): Promise<number> {
+  async resumeAll(options: RunChangeOptions = {}): Promise<number> {
     checkArguments('workflow.resumeAll', arguments, 0);
-    checkOptions(options, CALL_RULES);
-    return endAllHolds(this.#store, 'resume', options);
+    checkOptions(options, CHANGE_RULES);
+    return asDeclared(options.independent, () => endAllHolds(this.#store, 'resume', options));
   }
 
   /** Fails all held runs. Resolves to the number of runs failed. */
-  async failAll(options: RunCallOptions = {}): Promise<number> {
+  async failAll(options: RunChangeOptions = {}): Promise<number> {
     checkArguments('workflow.failAll', arguments, 0);
-    checkOptions(options, CALL_RULES);
-    return endAllHolds(this.#store, 'fail', options);
+    checkOptions(options, CHANGE_RULES);
+    return asDeclared(options.independent, () => endAllHolds(this.#store, 'fail', options));
   }
 
   /** Lists the runs that are held. */
@@ -314,10 +317,10 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    * Deletes a run immediately, which frees its ID. An unfinished run is cancelled. Resolves to false if the run
    * does not exist.
    */
-  async delete(id: string, options: RunCallOptions = {}): Promise<boolean> {
+  async delete(id: string, options: RunChangeOptions = {}): Promise<boolean> {
     checkArguments('workflow.delete', arguments, 1);
-    checkId(id, options, CALL_RULES);
-    return removeRun(this.#store, id, options);
+    checkId(id, options, CHANGE_RULES);
+    return asDeclared(options.independent, () => removeRun(this.#store, id, options));
   }
 
   /** Resolves to the state, input, and result or error of a run, or to undefined if the run does not exist. */
