@@ -52,7 +52,7 @@ class WatchedPromise extends Promise<unknown> {
    * A race reads this from each of its promises. Its later call of `then` looks like that of an `await`, and the workflow's source
    * does not show a race inside a helper, so the caller's frame is the only evidence.
    */
-  get ['constructor'](): typeof WatchedPromise {
+  override get ['constructor'](): typeof WatchedPromise {
     if (#watcher in this && /^ +at Promise\.(?:race|any) \(<anonymous>\)$/m.test(new Error().stack ?? ''))
       this.#watcher.onPlainRace();
     return WatchedPromise;
