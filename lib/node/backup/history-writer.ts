@@ -58,6 +58,7 @@ const BASE_RETRY_MS = 60_000;
  * hour for it.
  */
 export const OLDEST_BASE_MS: number = 7 * DAY_MS;
+const IDENTITY_POLL_MS = 10;
 /** Up to this size, a user's machine gets a base whenever its code may have changed. */
 const CHEAP_BASE_BYTES = 64 << 20;
 /**
@@ -400,6 +401,9 @@ export class HistoryWriter {
   async #keepUp(): Promise<void> {
     const leader = this.#leader;
     const { clock, runtime } = leader.node;
+    // A new cluster gets its identity a moment after its first election. A base without it would be replaced at once.
+    while (!this.#hasBase && this.#isIdentityPending && !this.#ended.signal.aborted)
+      await pause(runtime, IDENTITY_POLL_MS, this.#ended.signal);
     // The upload of the first base may continue after the term. Otherwise a short-lived program would leave
     // no backup.
     if (!this.#hasBase) await this.#shipBase('this history has no base snapshot yet', this.#left.signal);
@@ -432,6 +436,11 @@ export class HistoryWriter {
         (error: unknown) => signal.aborted || leader.troubles.failed(DELETING, error),
       );
     }
+  }
+
+  get #isIdentityPending(): boolean {
+    const { core, state } = this.#leader.node;
+    return recordedIdentity(core.config.features ?? []) !== recordedIdentity(state.features ?? []);
   }
 
   async #lookAtOthers(repository: Repository): Promise<void> {

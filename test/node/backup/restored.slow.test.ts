@@ -249,7 +249,7 @@ await t.test('wrong settings are refused, and repeat no secret', async (t) => {
   const dataDir = testDir(t);
   const store = new MemoryStore();
   const wrong: [unknown, RegExp][] = [
-    ['s3://id:hunter2@bucket/path', /no credentials/],
+    ['s3://id:hunter2@bucket/path', /a URL with a user or password.*AWS variables/],
     ['s3://bucket/path?secret=hunter2', /a query parameter other than/],
     ['ftp://hunter2/path', /s3:\/\/bucket\/path or a directory/],
     [`${dataDir}/backup`, /outside the data directory/],
