@@ -153,7 +153,19 @@ t.test('every operation says where its names are', async (t) => {
     ['transaction.term', 'transaction.release'],
   );
   /** Texts that name something within the data that the first field names. Any other needs `names` in its table. */
-  const inner = ['after', 'group', 'key', 'last', 'member', 'owner', 'prefix', 'reason', 'schedule', 'state'];
+  const inner = [
+    'after',
+    'group',
+    'ifState',
+    'key',
+    'last',
+    'member',
+    'owner',
+    'prefix',
+    'reason',
+    'schedule',
+    'state',
+  ];
   for (const operation of OPERATIONS.filter(
     ({ op, needsNoPermission }) => op !== undefined && needsNoPermission !== true,
   )) {

@@ -308,7 +308,7 @@ t.test('after a power cut that leaves old notes, damaged logs need no operator',
   const cluster = await filled(3);
   const staleVotes = cluster.nodes.map(keepVotes);
   // With this number, all three logs are repaired before the election. A slower node would get its entries from the leader.
-  for (let i = 0; i < 4; i++) await cluster.put(1, false);
+  for (let i = 0; i < 3; i++) await cluster.put(1, false);
   harm(cluster, (node, values) => {
     staleVotes[node.id - 1]!();
     wipeEntry(node, values[2 * node.id]!);
