@@ -1,7 +1,7 @@
 import type { Command, Option } from 'commander';
 import { repeatedOption, unquoted } from '../util/text.ts';
 import { UsageError } from './exit-codes.ts';
-import { readSetting, typeOf } from './setting-types.ts';
+import { readSetting, Type, typeOf } from './setting-types.ts';
 
 /*
  * Arguments often arrive in another form than the user meant: split at a space, still in quotes, empty because a variable
@@ -77,10 +77,13 @@ export function acceptQuotes(command: Command): void {
   }
 }
 
+/** An option declares with these words in its help that each of its values counts. */
+const REPEATABLE = 'can be repeated';
+
 /** Refuses an option that is given twice with different values, of which only the last would count. */
 export function refuseRepeats(program: Command): void {
   for (const [option, command] of optionsUnder(program)) {
-    if (!option.required || option.variadic || typeOf(option)?.isRepeatable === true) continue;
+    if (!option.required || option.variadic || option.description.includes(REPEATABLE)) continue;
     let first: string | undefined;
     command.on(`option:${option.name()}`, (text: string) => {
       // An empty part of a list has its own error.
@@ -96,6 +99,9 @@ const AFTER = '--after';
  * are not checked.
  */
 const ARGUMENTS_MAY_BE_EMPTY: ReadonlySet<string> = new Set(['value', 'prefix', 'args', 'program']);
+
+/** These arguments take the value of `--backup-to`, often from its variable. */
+const DESTINATIONS: ReadonlySet<string> = new Set(['backup', 'path']);
 
 /**
  * Reads the options of a command by their types, and refuses empty options and arguments, before the command does anything. With
@@ -116,8 +122,12 @@ export function readSettings(command: Command): void {
   }
   for (const [i, argument] of command.registeredArguments.entries()) {
     const name = argument.name();
-    if (ARGUMENTS_MAY_BE_EMPTY.has(name) || !isEmpty(command.processedArgs[i])) continue;
-    throw new UsageError(`${argument.required ? `<${name}>` : `[${name}]`} is empty: give it a value`);
+    const given: unknown = command.processedArgs[i];
+    const what = argument.required ? `<${name}>` : `[${name}]`;
+    if (!ARGUMENTS_MAY_BE_EMPTY.has(name) && isEmpty(given))
+      throw new UsageError(`${what} is empty: give it a value`);
+    if (DESTINATIONS.has(name) && typeof given === 'string')
+      command.processedArgs[i] = readSetting(Type.destination, given, what);
   }
 }
 

@@ -12,8 +12,6 @@ export interface SettingType {
   readonly read: (text: string, what: string) => string;
   /** The value is separated by commas, and may be given in pieces. */
   readonly isList?: true;
-  /** The flag may be given several times, and each counts. */
-  readonly isRepeatable?: true;
   /** An empty text has a meaning. */
   readonly mayBeEmpty?: true;
   /** The value is or contains a secret. Every other type refuses one. */
@@ -22,14 +20,10 @@ export interface SettingType {
 
 /** The types of settings. None is for users' data, such as a value or the name of a stack, which stays as it is. */
 export const Type: Readonly<
-  Record<
-    'text' | 'list' | 'entry' | 'path' | 'optionalPath' | 'destination' | 'clusterName' | 'secret',
-    SettingType
-  >
+  Record<'text' | 'list' | 'path' | 'optionalPath' | 'destination' | 'clusterName' | 'secret', SettingType>
 > = {
   text: { read: unquoted },
   list: { read: unquoted, isList: true },
-  entry: { read: unquoted, isRepeatable: true },
   path: { read: pathOf },
   optionalPath: { read: pathOf, mayBeEmpty: true },
   // A quoted URL is never a path, although an earlier version may have created a directory with that name.
@@ -46,7 +40,7 @@ const BY_PLACEHOLDER: ReadonlyMap<string, SettingType> = new Map([
   ['networks', Type.list],
   ['ids', Type.list],
   ['id=name,...', Type.list],
-  ['role[:name]', Type.entry],
+  ['role[:name]', Type.text],
   ['file', Type.path],
   ['dir', Type.path],
   ['url', Type.destination],

@@ -41,6 +41,7 @@ const PLAIN = 'shop.s3.us-east-1.amazonaws.com';
 await t.test('a setting is followed, or named in a warning', async (t) => {
   const cases: [url: string, variables: Record<string, string>, address: string, ...warnings: RegExp[]][] = [
     ['shop', FIPS, 'shop.s3-fips.us-east-1.amazonaws.com'],
+    ['shop', { AWS_REGION: "'eu-west-1' " }, 'shop.s3.eu-west-1.amazonaws.com'],
     ['shop?region=eu-west-1', DUAL, 'shop.s3.dualstack.eu-west-1.amazonaws.com'],
     ['my.shop?region=cn-north-1', DUAL, 's3.dualstack.cn-north-1.amazonaws.com.cn/my.shop'],
     ['shop', { AWS_PROFILE: 'federal' }, 'shop.s3-fips.dualstack.us-gov-west-1.amazonaws.com'],

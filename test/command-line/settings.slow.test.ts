@@ -1,5 +1,5 @@
 // Every setting is read by its type, whatever its source, and no error repeats a secret.
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import t from '../support/tap.ts';
 import { unknownVariables, variableOf } from '../../bin/node/environment.ts';
@@ -67,6 +67,16 @@ t.test('a command with a misspelt variable or a repeated option changes nothing'
   const lists = ['--addr', server.address, '--addr', '127.0.0.1:1', '--timeout', '9s', '--timeout', '9s'];
   t.match(await run(['size', 's', ...lists]), { code: 0, stdout: '1\n' });
   t.equal(await Client.local(node).stack('s').top(), 'oak');
+});
+
+t.test('each value of a repeatable option counts, and a backup argument loses its quotes', async (t) => {
+  const { server } = await serveOneNode(t);
+  const [cwd, env] = [testDir(t), { CORDWOOD_ADDR: server.address }];
+  for (const name of ['a', 'b', 'c']) await run(['push', name, `value of ${name}`], { env });
+  t.match(await run(['export', 'file', '--stack', 'a', '--stack', 'b'], { cwd, env }), { code: 0 });
+  t.strictSame(readFileSync(`${cwd}/file`, 'utf8').match(/value of \w/g), ['value of a', 'value of b']);
+  t.match(await run(['backup', 'saved'], { cwd, env }), { code: 0 });
+  t.match(await run(['inspect', "'saved'"], { cwd }), { code: 0 });
 });
 
 t.test('a directory whose name was recorded with its quotes opens under the plain name', async (t) => {

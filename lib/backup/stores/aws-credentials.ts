@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Variables } from './aws-profile.ts';
+import { variableOf, type Variables } from './aws-profile.ts';
 import type { CredentialSource, S3Credentials } from './s3-store.ts';
 
 const PROVIDER = '@aws-sdk/credential-provider-node';
@@ -41,7 +41,7 @@ function loadCredentials(variables: Variables): CredentialSource {
     'ACCESS_KEY_ID',
     'SECRET_ACCESS_KEY',
     'SESSION_TOKEN',
-  ].map((name) => variables[`AWS_${name}`]?.trim());
+  ].map((name) => variableOf(variables, `AWS_${name}`));
   if (accessKeyId && secretAccessKey) return () => ({ accessKeyId, secretAccessKey, sessionToken });
   const needs = 'a backup in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY';
   // Half a pair is a mistake, and the provider can read no variables but those of the process.

@@ -1,4 +1,4 @@
-import type { AwsProfile, Variables } from './aws-profile.ts';
+import { type AwsProfile, variableOf, type Variables } from './aws-profile.ts';
 
 /*
  * The AWS SDK's settings for the endpoint. One is followed if it cannot lead away from the bucket in which
@@ -69,7 +69,7 @@ export class AwsEndpoint {
           ignoring,
           `an existing backup may be at ${variable}. To use AWS instead, unset that variable`,
         );
-      return this.#variables[variable];
+      return variableOf(this.#variables, variable);
     }
     const { endpoint } = this.#profile;
     if (endpoint === undefined || ignoring !== undefined) return undefined;
@@ -86,7 +86,7 @@ export class AwsEndpoint {
   #enabledBy(key: string): string | undefined {
     const variable = `AWS_${key.toUpperCase()}`;
     const sources = [
-      [variable, this.#variables[variable]],
+      [variable, variableOf(this.#variables, variable)],
       [this.#inProfile(key), this.#profile.settings[key]],
     ] as const;
     for (const [setting, value] of sources) {

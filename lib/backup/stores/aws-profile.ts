@@ -1,8 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
+import { unquoted } from '../../util/text.ts';
 
 export type Variables = Readonly<Record<string, string | undefined>>;
+
+/** Reads a variable as a shell would have passed it. Some env files keep quotes. */
+export function variableOf(variables: Variables, name: string): string | undefined {
+  const text = variables[name];
+  return text === undefined ? undefined : unquoted(text);
+}
 
 /** The settings of one section. A nested setting has a name such as `s3.endpoint_url`. */
 type Section = Readonly<Record<string, string | undefined>>;
@@ -21,9 +28,12 @@ export interface AwsProfile {
  * reader cannot be used, because that package is optional.
  */
 export function readProfile(variables: Variables): AwsProfile {
-  const name = variables['AWS_PROFILE'] || 'default';
-  const credentials = readShared(variables['AWS_SHARED_CREDENTIALS_FILE'] || '~/.aws/credentials', variables);
-  const config = readShared(variables['AWS_CONFIG_FILE'] || '~/.aws/config', variables);
+  const name = variableOf(variables, 'AWS_PROFILE') || 'default';
+  const credentials = readShared(
+    variableOf(variables, 'AWS_SHARED_CREDENTIALS_FILE') || '~/.aws/credentials',
+    variables,
+  );
+  const config = readShared(variableOf(variables, 'AWS_CONFIG_FILE') || '~/.aws/config', variables);
   const ofCredentials = sectionIn(credentials, name);
   const ofConfig = {
     ...(name === 'default' && sectionIn(config, name)),

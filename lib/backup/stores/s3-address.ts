@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { AwsEndpoint } from './aws-endpoint.ts';
-import { readProfile, type Variables } from './aws-profile.ts';
+import { readProfile, variableOf, type Variables } from './aws-profile.ts';
 
 /** Where the objects of `s3://bucket/path` are. */
 export interface S3Address {
@@ -43,7 +43,8 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
   if ([...settings.keys()].some((name) => !SETTINGS.includes(name)))
     throw bad(`has a query parameter other than ${SETTINGS.join(', ')}`);
   const given = (setting: string, ...names: string[]): string | undefined =>
-    [settings.get(setting), ...names.map((name) => variables[name])].find((value) => value) ?? undefined;
+    [settings.get(setting), ...names.map((name) => variableOf(variables, name))].find((value) => value) ??
+    undefined;
 
   const explicitRegion = given('region', 'AWS_REGION', 'AWS_DEFAULT_REGION');
   const profile = readProfile(variables);

@@ -88,6 +88,9 @@ t.test('work runs a program for each job', async (t) => {
   t.equal(missing.code, 2);
   t.match(missing.stderr, /^cordwood: .\/no-such-program: there is no such program\n$/);
   await check(t, 'take run', 0, /\t1\tbad\n$/);
+  await check(t, 'set once --max-runs 1', 0, /set/);
+  await check(t, 'push once bad', 0, /\d/);
+  t.match(await run(args.with(2, 'once'), { env }), { code: 1, stderr: /1 job failed permanently/ });
 });
 
 t.test(
