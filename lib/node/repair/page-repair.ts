@@ -445,7 +445,8 @@ export class PageRepair implements RepairConstraints {
     const { blocked, fetch } = this;
     if (!stateRepair.isForPage || !blocked.isStuck || this.successors.length > 0 || blocked.isInKeptState)
       stateRepair.source = 0;
-    else if (!receiver.isReceiving) {
+    // An interrupted transfer from a former leader stays staged, and must not keep this node from choosing a source.
+    else if (!receiver.isReceiving || stateRepair.source === 0) {
       const able = core.config.learners.filter((id) => fetch.needsSnapshotOf(blocked.page!, id));
       stateRepair.source =
         able[Math.floor(now / (HAND_OVER_TIMEOUTS * options.electionTimeoutMs)) % able.length] ?? 0;
