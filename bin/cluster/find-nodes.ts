@@ -1,5 +1,5 @@
 import type { NodeStatus } from '../../lib/node/status/status.ts';
-import type { ClusterLabel } from '../../protocol/cluster-label.ts';
+import { type ClusterLabel, compareLabels } from '../../protocol/cluster-label.ts';
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
 import type { ConnectionOptions } from '../../lib/command-line/cluster-options.ts';
 import { isNamed } from '../../lib/command-line/addresses.ts';
@@ -11,6 +11,8 @@ import { connectOptions } from '../../lib/command-line/connect-options.ts';
 const MAX_ROUNDS = 3;
 /** How often `askAgain` tries an address. A load balancer may lead to another node each time. */
 const MAX_TRIES = 8;
+/** How long a node that hangs may delay a command that only checks its addresses. */
+const CHECK_MS = 1000;
 
 export interface FoundNode {
   /** Empty for a member whose client address is not known to any node that answers. */
@@ -55,6 +57,28 @@ export async function findCluster(options: ConnectionOptions, timeoutMs: number)
   const asker = new HttpAsker(connect);
   const found = await findNodes(asker, connect.addresses, timeoutMs);
   return { asker, found: isNamed(options.addr) ? found : withoutGuesses(found) };
+}
+
+/**
+ * Refuses addresses that lead to two serving clusters. A client takes the one that answers first, which may not be the one
+ * that `status` has just shown.
+ *
+ * @throws CordwoodError `WRONG_CLUSTER`
+ */
+export async function assertOneCluster(options: ConnectionOptions): Promise<void> {
+  const connect = connectOptions(options);
+  if (connect.addresses.length < 2) return;
+  const asker = new HttpAsker(connect);
+  const asked = await Promise.all(connect.addresses.map((address) => askStatus(asker, address, CHECK_MS)));
+  const serving = asked.filter(({ status }) => status !== null && status.leader !== null);
+  for (const one of serving) {
+    const other = serving.find(({ status }) => compareLabels(one.status!, status!) === 'other');
+    if (other === undefined) continue;
+    throw new CordwoodError(
+      'WRONG_CLUSTER',
+      `${one.address} and ${other.address} belong to different clusters: list the nodes of only one cluster in --addr`,
+    );
+  }
 }
 
 /**

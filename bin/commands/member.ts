@@ -9,6 +9,7 @@ import { clusterOptions, type ClusterOptions } from '../../lib/command-line/clus
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer } from '../../lib/command-line/numbers.ts';
 import { printError, printLine } from '../../lib/command-line/print.ts';
+import { assertOneCluster } from '../cluster/find-nodes.ts';
 
 /** Parses a list of node ids such as `1,2,4`, for commander. */
 const ids = (text: string): number[] => text.split(',').map((part) => nodeId(part.trim()));
@@ -204,7 +205,11 @@ interface ChangeCommandOptions extends ClusterOptions {
 }
 
 /** Connects, runs `work`, and closes the connection in any case. */
-export function withAdmin<T>(options: ClusterOptions, work: (admin: ClusterAdmin) => Promise<T>): Promise<T> {
+export async function withAdmin<T>(
+  options: ClusterOptions,
+  work: (admin: ClusterAdmin) => Promise<T>,
+): Promise<T> {
+  await assertOneCluster(options);
   return whileConnected(options, (client) => work(client.admin), {
     connectTimeoutMs: Math.min(options.timeout, 5_000),
     session: false,

@@ -16,6 +16,7 @@ import { removeOnSignal } from '../../lib/command-line/stop-signals.ts';
 import { describeGaps } from '../../lib/restore/source/backup-gaps.ts';
 import { ProgressDisk, StepProgress } from '../../lib/restore/source/progress-disk.ts';
 import { type CheckedBackup, openBackup } from '../../lib/restore/source/open-backup.ts';
+import { assertOneCluster } from '../cluster/find-nodes.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
   readonly force?: boolean;
@@ -36,6 +37,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
   try {
     // Created before a node is asked for a backup, so that no backup is made that cannot be stored.
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
+    await assertOneCluster(options);
     const lost = await fetchBackup(unfinished, options);
     const checked = await checkBackup(unfinished);
     if (keep !== undefined && lost.length > 0) file += `.${lost.length}.gaps`;

@@ -27,6 +27,8 @@ export function integer(
 }
 
 export interface TimeRange {
+  /** See `checkUnit`. */
+  readonly isLong?: true;
   readonly min: number;
   readonly max: number;
   /** The unit of the result, and of `min` and `max`. Default: `ms`. */
@@ -34,9 +36,9 @@ export interface TimeRange {
 }
 
 /** Returns a parser for commander that accepts a time, such as `500ms`, `30s` or `5m`. An option `--…-ms` needs no unit. */
-export function time(what: string, { min, max, unit = 'ms' }: TimeRange): (text: string) => number {
+export function time(what: string, { min, max, unit = 'ms', isLong }: TimeRange): (text: string) => number {
   return (text) => {
-    if (!what.endsWith('-ms')) asUsage(() => checkUnit(text, what));
+    if (!what.endsWith('-ms')) asUsage(() => checkUnit(text, what, isLong));
     const value = millisecondsOf(text) / (unit === 's' ? 1000 : 1);
     // Written this way round, the test also refuses NaN.
     if (!(value >= min && value <= max)) {

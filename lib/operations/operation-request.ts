@@ -162,12 +162,16 @@ export function millisecondsOf(text: string, isRounded = false): number {
 /**
  * Refuses a time without a unit, which one user means in seconds and another in milliseconds.
  *
+ * @param isLong whether the time is a retention period, for which seconds would be dangerous advice
  * @throws CordwoodError `MALFORMED`
  */
-export function checkUnit(text: string, what: string): void {
+export function checkUnit(text: string, what: string, isLong = false): void {
   const number = text.trim();
-  if (/^\d{1,20}(\.\d{1,20})?$/.test(number) && Number(number) !== 0)
-    throw malformed(`${what} needs a unit: write ${number}s for seconds, or ${number}ms for milliseconds`);
+  if (!/^\d{1,20}(\.\d{1,20})?$/.test(number) || Number(number) === 0) return;
+  const forms = isLong
+    ? `${number}d for days, or ${number}h for hours`
+    : `${number}s for seconds, or ${number}ms for milliseconds`;
+  throw malformed(`${what} needs a unit: write ${forms}`);
 }
 
 /** Like `parseField`, for a word of a command, whose options name no unit. */

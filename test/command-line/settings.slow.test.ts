@@ -111,6 +111,10 @@ t.test(
       code: 2,
       stderr: /from 200/,
     });
+    t.match(await run(['start', '--backup-keep', '7'], { cwd, env: NODE }), {
+      code: 2,
+      stderr: /7d for days/,
+    });
     t.strictSame(readdirSync(cwd), []);
   },
 );

@@ -77,7 +77,9 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
   for (const { identity, report } of ranked) {
     const other = ranked.find((one) => compareLabels(one.identity, identity) === 'other');
     if (other !== undefined) {
-      const message = `${other.report.path} belongs to cluster ${labelText(other.identity)}, but ${report.path} belongs to ${labelText(identity)}`;
+      const message =
+        `${other.report.path} belongs to cluster ${labelText(other.identity)}, but ${report.path} belongs to ${labelText(identity)}: ` +
+        'specify only the directories of the cluster whose data you want, and keep the others (docs/recovery.md, “Two histories”)';
       throw new CordwoodError('WRONG_CLUSTER', message);
     }
     const twin = ranked.find((other) => other.identity.nodeId === identity.nodeId);

@@ -5,6 +5,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { run } from '../support/run-command.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 interface Listed {
   readonly id: number;
@@ -55,6 +56,14 @@ t.test('the address of a member leads to the same member of a twin', async (t) =
     [200, 409],
     "the dashboard's links",
   );
+
+  const both = ['--addr', `${twin.addresses[0]},${addr}`];
+  for (const args of [
+    ['member', 'remove', '3'],
+    ['backup', `${testDir(t)}/file`],
+  ])
+    t.match(await run([...args, ...both]), { stderr: /WRONG_CLUSTER .* belong to different clusters/ });
+  t.equal(twin.node(1).status().peers.length, 2);
 
   await ours.stop(3);
   await ours.until('the loss of node 3', () =>
