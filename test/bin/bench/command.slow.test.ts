@@ -11,6 +11,7 @@ import { PROGRAM, type Running, start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, run } from '../support/run-command.ts';
+import { withDefaults } from '../../support/with-defaults.ts';
 
 const TOKENS = Object.fromEntries(['shop', 'pusher'].map((name) => [name, newToken(name)]));
 const tokenOf = (user: string): string => TOKENS[user]!.token;
@@ -45,7 +46,10 @@ const CONNECTION = ['--addr', cluster.addresses.join(','), '--namespace', 'shop'
 const BENCH = 'bench --warm-up 0 --concurrency 4 --timeout 60s'.split(' ');
 const ENDLESS = [...BENCH, '--duration', '1h', '--rate', '50'];
 const bench = (flags: string, env = {}) =>
-  host.run([...BENCH, ...CONNECTION, '--duration', '0.1s', ...flags.split(' ')], env);
+  host.run(
+    ['bench', ...withDefaults([...BENCH.slice(1), ...CONNECTION, '--duration', '0.1s'], flags.split(' '))],
+    env,
+  );
 
 async function storedNames(): Promise<string[]> {
   const names: string[] = [];
@@ -93,7 +97,7 @@ t.test('a token that could not clean up writes nothing', async (t) => {
 });
 
 t.test('a full quota ends the run, and the data is removed', async (t) => {
-  t.match(await bench('-w put -d 1h --value-size 1000 --namespace small'), {
+  t.match(await bench('-w put --duration 1h --value-size 1000 --namespace small'), {
     code: 3,
     stderr: /MEMORY_FULL/,
     stdout: /stopped early[^]*passed[^]*removed bench-/,
@@ -106,7 +110,7 @@ t.test('the report advises against a short run, and knows how many nodes share t
 });
 
 t.test('contradictory options are rejected', async (t) => {
-  for (const flags of ['--local', '--nodes 3', '--connections 5', '--value-size 4000000 -c 17'])
+  for (const flags of ['--local', '--nodes 3', '--connections 5', '--value-size 4000000 --concurrency 17'])
     t.match(await bench(flags), { code: 2, stderr: flags.split(' ')[0] }, flags);
 });
 
@@ -161,8 +165,8 @@ t.test('--local leaves no process and no directory', async (t) => {
 
 t.test("the README's command runs with the conditions of the speed table's first row", async (t) => {
   const [, command] = /npx cordwood (bench --local [^`\n]+)/.exec(readDocument('README.md'))!;
-  // The last value of an option counts, but the README's own durations are still parsed.
-  const args = `${command} --warm-up 0 --duration 0.1s --timeout 60s --json`.split(' ');
+  const brief = command!.replace(/--warm-up \d+s --duration \d+s/, '--warm-up 0 --duration 0.1s');
+  const args = `${brief} --timeout 60s --json`.split(' ');
   const { code, stdout, stderr } = await run(args, { env: { TMPDIR: testDir(t) } });
   t.equal(code, 0, 'the command succeeds', { stderr });
   t.has(JSON.parse(stdout), {

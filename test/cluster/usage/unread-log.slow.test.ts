@@ -12,6 +12,7 @@ import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { withDefaults } from '../../support/with-defaults.ts';
 
 for (const format of ['human', 'json']) {
   t.test(`a log nobody reads, ${format}`, async (t) => {
@@ -58,7 +59,7 @@ async function logTo(
   const [port, peer] = (await freePorts(2)) as [number, number];
   const args = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--port', String(port)];
   const fd = openSync(log, 'w');
-  const child = spawn(process.execPath, [PROGRAM, ...args, '--data', dir, ...more], {
+  const child = spawn(process.execPath, [PROGRAM, ...withDefaults([...args, '--data', dir], more)], {
     stdio: ['ignore', 'ignore', fd],
   });
   closeSync(fd);

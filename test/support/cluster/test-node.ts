@@ -5,6 +5,7 @@ import path from 'node:path';
 import { NodeProcess } from '../../../bench/support/node-process.ts';
 import { PROGRAM } from '../run-program.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
+import { withDefaults } from '../with-defaults.ts';
 
 /** Tests rely on the answer of a node that runs, and on a busy computer it may take seconds. */
 const STATUS_TIMEOUT_MS = 10_000;
@@ -64,7 +65,7 @@ export class TestNode extends NodeProcess {
     const { id, cluster, clientPort, program = PROGRAM } = this.#spec;
     const own = ['--id', String(id), '--cluster', cluster, '--port', String(clientPort)];
     this.launch(
-      [process.execPath, program, ...own, '--data', this.dataDir, ...args],
+      [process.execPath, program, ...withDefaults([...own, '--data', this.dataDir], args)],
       process.env,
       ({ type }) => {
         if (type === 'ready') this.ready = true;
