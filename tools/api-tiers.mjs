@@ -2,7 +2,7 @@
 
 /** What an application uses. */
 export const RECOMMENDED = `
-  RaftNode NodeOptions ReplicaOptions NodeTlsOptions NodeEvents NodeFailure NodeStatus ReadyOptions CloseOptions
+  RaftNode NodeOptions ReplicaOptions NodeTlsOptions NodeEvents NodeFailure NodeStatus ClusterLabel ReadyOptions CloseOptions
   SnapshotOptions SnapshotResult TransferOptions LeaderTask LeaderTaskContext LeaderTaskOptions WaitKey LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
