@@ -65,7 +65,7 @@ t.test('a container with a misspelt variable serves nobody', async (t) => {
   const [container] = make(t, [{ name: 'misspelt', env }]) as [Container];
   await t.rejects(
     container.exec('cordwood', 'start'),
-    /: 2\n.*did you mean CORDWOOD_AUTH.*--trusted-network/s,
+    /: 2\n.*no command reads CORDWOOD_AUTH_FILE \(did you mean CORDWOOD_AUTH\?/s,
   );
 });
 
