@@ -128,7 +128,9 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     if (auth?.needsLogin === true) {
       this.#beganWithoutRights = true;
       this.#stopTimer = inputDeadline(this.server.limits.handshakeTimeoutMs, () => {
-        if (auth.needsLogin) this.end({ ...NO_LOGIN, message: auth.caller.lockout ?? NO_LOGIN.message });
+        // A connection whose token has been revoked meanwhile keeps that reason.
+        if (auth.needsLogin && this.#endReason === undefined)
+          this.end({ ...NO_LOGIN, message: auth.caller.lockout ?? NO_LOGIN.message });
       });
     }
     this.flow.start(head);
