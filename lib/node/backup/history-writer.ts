@@ -440,7 +440,7 @@ export class HistoryWriter {
 
   get #isIdentityPending(): boolean {
     const { core, state } = this.#leader.node;
-    return recordedIdentity(core.config.features ?? []) !== recordedIdentity(state.features ?? []);
+    return recordedIdentity(core.config.features ?? []) !== recordedIdentity(state.features);
   }
 
   async #lookAtOthers(repository: Repository): Promise<void> {
