@@ -90,7 +90,8 @@ export class Container {
 
   /** From now on, these names can be resolved in the container. */
   know(others: readonly Container[]): void {
-    const lines = others.map(({ address, name }) => `${address} ${name}\n`);
+    // A pod also has its full name, which it announces to clients.
+    const lines = others.map(({ address, name }) => `${address} ${name} ${name}.default.svc\n`);
     writeFileSync(`${this.#options.place}/hosts`, `127.0.0.1 localhost\n${lines.join('')}`);
   }
 

@@ -221,7 +221,7 @@ t.test('an allowed host works however it is written, or is refused', async (t) =
     ['.example', /^allowedHosts takes no wildcards/],
     ['a.example,,b.example', /^allowedHosts must list host names/],
     ['a.example;b.example', /^allowedHosts must list host names/],
-    ['https://ann:secret@a.example', /^allowedHosts must list host names(?!.*secret)/],
+    ['https://ann:secret@a.example', /^allowedHosts contains a URL with a user or password(?!.*secret)/],
   ] as const)
     await t.rejects(
       startServer({ ...options, allowedHosts: [entry] }),
