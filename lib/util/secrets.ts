@@ -20,7 +20,7 @@ export function secretIn(text: string): string | null {
 /** The end of the message that refuses a setting with a secret. */
 export function misplacedSecret(kind: string): string {
   return (
-    `contains ${kind}, which is not shown. Pass a token as tokenFile (--token-file) or token (CORDWOOD_TOKEN), ` +
+    `contains ${kind}, which is not shown. Pass a token as token (CORDWOOD_TOKEN) or the path of its file as tokenFile, ` +
     "a key as the path of its file, and a bucket's credentials in the AWS variables"
   );
 }

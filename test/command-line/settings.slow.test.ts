@@ -163,6 +163,11 @@ t.test('no flag or variable shows a secret', async (t) => {
     (text) => ['inspect', '--', text],
     () => ({}),
   );
+  await attempt(
+    'the name of a user',
+    (text) => ['token', 'new', '--auth', data, '--', text],
+    () => ({}),
+  );
   t.strictSame(leaks, []);
   t.notOk(existsSync(data));
 });
