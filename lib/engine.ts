@@ -5,8 +5,8 @@
  * @module cordwood/engine
  */
 export { type CloseOptions, type NodeEvents, RaftNode, type TransferOptions } from './node/node.ts';
-export type { NodeOptions, NodeTlsOptions } from './node/options/node-options.ts';
-export type { ReplicaOptions } from './node/replicas/replica-options.ts';
+export type { NodeOptions, NodeTlsOptions } from './node/0-base/options/node-options.ts';
+export type { ReplicaOptions } from './node/optional/replicas/replica-options.ts';
 export type * from './node/index.ts';
 export type { CertificateOptions } from './transport/certificates/certificate-store.ts';
 export { systemRuntime } from './util/runtime.ts';

@@ -35,7 +35,7 @@ t.test('cordwood/client loads no state of a data type, and no node', async (t) =
   const files = loadedBy('lib/client/index.ts');
   t.strictSame(
     files.filter((file) =>
-      /^lib\/(node\/driver|log\/engine|server|(data|extensions)\/\w+\/(state\/.*-part|service))/.test(file),
+      /^lib\/(node\/9-turns|log\/engine|server|(data|extensions)\/\w+\/(state\/.*-part|service))/.test(file),
     ),
     [],
   );

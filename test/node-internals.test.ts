@@ -15,9 +15,9 @@ import { HttpAsker } from '../bin/cluster/ask-node.ts';
 import { DirectStage } from '../lib/log/disk/direct-file.ts';
 import { isPassingFault } from '../lib/log/disk/fault-wait.ts';
 import { isExhaustion } from '../lib/machine/faults/callback-faults.ts';
-import { oldGenerationBytes } from '../lib/node/shortage/memory-limits.ts';
+import { oldGenerationBytes } from '../lib/node/0-base/process-memory/memory-limits.ts';
 import { DirectAckSocket } from '../lib/log/thread/direct-ack-socket.ts';
-import { processMemory } from '../lib/node/shortage/process-memory.ts';
+import { processMemory } from '../lib/node/0-base/process-memory/process-memory.ts';
 import { nameRemote, remoteOf } from '../lib/server/proxies.ts';
 import { createAuthority, issueCertificate } from '../lib/transport/certificates/issue-certificate.ts';
 import { flushedBytes } from '../lib/transport/flushed-bytes.ts';
@@ -207,7 +207,7 @@ t.test(
     const program = `
     import { setFlagsFromString } from 'node:v8';
     import { runInNewContext } from 'node:vm';
-    import { processMemory } from ${JSON.stringify(moduleUrl('lib/node/shortage/process-memory.ts'))};
+    import { processMemory } from ${JSON.stringify(moduleUrl('lib/node/0-base/process-memory/process-memory.ts'))};
     if (process.argv[1] === 'exposes') setFlagsFromString('--expose-gc');
     processMemory().collect();
     process.stdout.write(runInNewContext('typeof gc'));`;

@@ -97,11 +97,11 @@ t.test('the tarball has all that its pages link to, and neither sources nor maps
     packed.some((file) => `${file}/`.startsWith(path.posix.join(target, '/')));
   const sourceFolders = [
     'protocol/client',
-    'lib/node/loop',
+    'lib/node/2-batch-writes',
     'lib/core',
     'lib/log/thread',
     'lib/log/segments',
-    'lib/node/snapshots',
+    'lib/node/3-apply-writes/snapshots',
   ];
   t.strictSame(
     links.filter(({ target }) => !isPacked(target)),

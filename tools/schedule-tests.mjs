@@ -11,7 +11,6 @@ const COMPUTATIONS = [
   'data/removal.slow',
   'data/transactions/simulated.slow',
   'log/recovery/crash-steps.slow',
-  'node/driver/dependencies.slow',
   'package-types.slow',
 ];
 

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
-import type { NodeStatus } from '../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
 import { freePorts } from '../../bin/bench/free-ports.ts';
 import type { Pause } from './probes/loop-watch.ts';
 import { type Credentials, writeAuthFile } from './credentials.ts';

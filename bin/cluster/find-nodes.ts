@@ -1,4 +1,4 @@
-import type { NodeStatus } from '../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
 import { type ClusterLabel, compareLabels } from '../../protocol/cluster-label.ts';
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
 import type { ConnectionOptions } from '../../lib/command-line/cluster-options.ts';

@@ -1,5 +1,5 @@
 import Table from 'cli-table3';
-import type { NodeStatus } from '../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
 
 /** One node, as shown by `cordwood local status` and `cordwood status`. */
 export interface NodeReport {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../lib/client/index.ts';
-import type { ChangeResult } from '../../lib/node/members/membership-change.ts';
+import type { ChangeResult } from '../../lib/node/4-serve-requests/members/membership-change.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
 import { memberAddress, peerAddress } from '../../lib/command-line/addresses.ts';

@@ -8,7 +8,7 @@ import { ANSWERS_DIRECTORY, ownerOf } from '../../lib/log/directory-layout.ts';
 import { readIdentity } from '../../lib/log/directory/identity.ts';
 import { inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { settle, type Settlement } from '../../lib/node/answers/settle.ts';
+import { settle, type Settlement } from '../../lib/node/3-apply-writes/answers/settle.ts';
 import { type ClusterLabel, compareLabels } from '../../protocol/cluster-label.ts';
 
 export function register(program: Command): void {

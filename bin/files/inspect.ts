@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import path from 'node:path';
 import Table from 'cli-table3';
 import type { Config } from '../../lib/core/types.ts';
-import { describeDamage } from '../../lib/node/health/quarantine-guard.ts';
+import { describeDamage } from '../../lib/node/7-repair/log/quarantine-guard.ts';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import {
   type DirectoryReport,

@@ -3,7 +3,7 @@ import { closeSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../../lib/command-line/addresses.ts';
-import type { LocalFaults } from '../../lib/node/status/finding-advice.ts';
+import type { LocalFaults } from '../../lib/node/8-api/status/finding-advice.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
 import type { FirewallRules } from '../node/peer-firewall.ts';
 import {

@@ -1,5 +1,5 @@
 import { withOwnCommand } from '../../lib/command-line/own-command.ts';
-import type { NodeStatus } from '../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
 import { namedNodes, oneLine } from '../../lib/util/text.ts';
 
 /** Formats the status of a node for a person. */

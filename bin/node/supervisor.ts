@@ -1,8 +1,8 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { whenUnshared } from '../../lib/log/disk/sharing.ts';
-import type { Requests } from '../../lib/node/api/requests.ts';
-import type { NodeStatus } from '../../lib/node/status/status.ts';
+import type { Requests } from '../../lib/node/8-api/requests/requests.ts';
+import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
 import { SUPERVISED } from './environment.ts';
 import { type FirewallRules, PeerFirewall } from './peer-firewall.ts';
 import { inheritOwner } from '../../lib/log/disk/ownership.ts';

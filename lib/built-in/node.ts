@@ -1,7 +1,7 @@
 import { type EngineOptions, RaftNode as EngineNode, startNode } from '../node/node.ts';
-import type { NodeOptions } from '../node/options/node-options.ts';
-import type { ReplicaOptions } from '../node/replicas/replica-options.ts';
-import type { ServiceStatus } from '../node/services/node-service.ts';
+import type { NodeOptions } from '../node/0-base/options/node-options.ts';
+import type { ReplicaOptions } from '../node/optional/replicas/replica-options.ts';
+import type { ServiceStatus } from '../node/4-serve-requests/services/node-service.ts';
 import type { OpenEnvironment } from '../node/start/bootstrap.ts';
 import { builtInMachine } from './machine.ts';
 import { SERVICES } from './services.ts';

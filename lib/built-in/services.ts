@@ -1,4 +1,4 @@
-import type { ServiceDefinition } from '../node/services/node-service.ts';
+import type { ServiceDefinition } from '../node/4-serve-requests/services/node-service.ts';
 import { workHealth } from '../work-health/work-monitor.ts';
 import { BUILT_IN } from './data-types.ts';
 

@@ -1,4 +1,4 @@
-import type { LatencyCounts } from '../node/loop/latency.ts';
+import type { LatencyCounts } from '../node/1-sensors/health/latency.ts';
 
 export type Labels = Readonly<Record<string, string | number>>;
 /** One number, or one for each combination of labels. */

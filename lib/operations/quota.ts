@@ -1,6 +1,11 @@
 import type { StateMachine } from '../machine/state-machine.ts';
-import { judge, judgeCacheWrite, type ShortageRefusal, type Write } from '../node/shortage/policy.ts';
-import { quotaCacheLimit, quotaShortage } from '../node/shortage/shortages.ts';
+import {
+  judge,
+  judgeCacheWrite,
+  type ShortageRefusal,
+  type Write,
+} from '../node/4-serve-requests/shortage/policy.ts';
+import { quotaCacheLimit, quotaShortage } from '../node/4-serve-requests/shortage/shortages.ts';
 
 /** What a quota allows at one moment. */
 export interface QuotaState {

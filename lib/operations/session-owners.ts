@@ -11,8 +11,8 @@ import { frameEnd } from '../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import type { Requests } from '../node/api/requests.ts';
-import type { Sink } from '../node/loop/replies.ts';
+import type { Requests } from '../node/8-api/requests/requests.ts';
+import type { Sink } from '../node/0-base/loop/replies.ts';
 
 /** The size of the msgpack header that a session stores with its nonce. */
 const NONCE_HEADER_BYTES = 2;

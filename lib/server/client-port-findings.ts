@@ -5,7 +5,7 @@ import {
   type Named,
   newCertificate,
   openPort,
-} from '../node/peers/security-findings.ts';
+} from '../node/8-api/status/security-findings.ts';
 import { isFor } from '../transport/tls/peer-tls.ts';
 import type { Finding } from '../util/finding.ts';
 

@@ -3,7 +3,7 @@ import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';
 import perfHooks, { performance } from 'node:perf_hooks';
-import type { ServiceDefinition } from '../node/services/node-service.ts';
+import type { ServiceDefinition } from '../node/4-serve-requests/services/node-service.ts';
 import { type ReplayCheck, replayChecks } from '../util/replay-checks.ts';
 
 type Source = (...given: unknown[]) => unknown;

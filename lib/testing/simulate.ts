@@ -10,7 +10,7 @@ import {
   type Rules,
   wholeNumber,
 } from '../util/check-options.ts';
-import type { NodeOptions } from '../node/options/node-options.ts';
+import type { NodeOptions } from '../node/0-base/options/node-options.ts';
 import { ClusterScenario, type Actor, type ClusterScenarioResult } from './cluster/cluster-scenario.ts';
 import type { SequentialModel } from './checks/linearizability.ts';
 import { type FaultName, faultNames } from './cluster/nemesis.ts';

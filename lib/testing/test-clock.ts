@@ -1,6 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
+import type { ServiceDefinition, ServiceDeps } from '../node/4-serve-requests/services/node-service.ts';
 import { checkOptions, required, type Rules } from '../util/check-options.ts';
 import { movableClocks, type MovableTimer, movableTimers } from '../util/movable-timer.ts';
 import { pause, type Runtime, systemRuntime } from '../util/runtime.ts';

@@ -1,4 +1,4 @@
-import type { ServiceDeps } from '../node/services/node-service.ts';
+import type { ServiceDeps } from '../node/4-serve-requests/services/node-service.ts';
 
 const MAX_LAG_ENTRIES = 1000;
 

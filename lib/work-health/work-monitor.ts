@@ -7,11 +7,16 @@ import type {
 } from '../../protocol/client/work-list.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { workByNamespace } from '../machine/lookups.ts';
-import type { Requests } from '../node/api/requests.ts';
-import { waitUntil } from '../node/loop/turn-loop.ts';
-import { mustLead } from '../node/members/config-change.ts';
-import { WORK_REQUEST, WORK_SERVICE } from '../node/services/no-work.ts';
-import type { AdminOp, NodeService, ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
+import type { Requests } from '../node/8-api/requests/requests.ts';
+import { waitUntil } from '../node/0-base/loop/turn-loop.ts';
+import { mustLead } from '../node/4-serve-requests/members/config-change.ts';
+import { WORK_REQUEST, WORK_SERVICE } from '../node/4-serve-requests/services/no-work.ts';
+import type {
+  AdminOp,
+  NodeService,
+  ServiceDefinition,
+  ServiceDeps,
+} from '../node/4-serve-requests/services/node-service.ts';
 import type { Finding } from '../util/finding.ts';
 import { yieldToIo } from '../util/runtime.ts';
 import { isReplicaCurrent } from './current-replica.ts';

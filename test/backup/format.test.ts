@@ -24,10 +24,10 @@ import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { EntryKind } from '../../lib/core/types.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../lib/node/0-base/options/options.ts';
 import { backupsOfV1, checkBackupOfV1 } from './support/backup-v1.ts';
 import { KEY, MemoryStore, OTHER_KEY } from './support/memory-store.ts';
-import { recordOrigins } from '../../lib/node/backup/lineage.ts';
+import { recordOrigins } from '../../lib/node/optional/backup/lineage.ts';
 
 const START_MS = Date.UTC(2030, 0, 1);
 const DAY_MS = 86_400_000;

@@ -23,8 +23,8 @@ const SHARED = new Set([
   'lib/log/disk/disk-error.js',
   'lib/log/disk/ownership.js',
   'lib/log/working-directory.js',
-  'lib/node/api/requests.js',
-  'lib/node/loop/apply-backlog.js',
+  'lib/node/8-api/requests/requests.js',
+  'lib/node/3-apply-writes/apply/apply-backlog.js',
 ]);
 /** The client with the handles and workers of all data types. */
 const WHOLE_CLIENT = 'lib/built-in/client.js';

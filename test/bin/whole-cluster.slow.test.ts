@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from '../support/tap.ts';
-import type { Explanation } from '../../lib/node/status/explain.ts';
-import type { MembersView } from '../../lib/node/status/status.ts';
+import type { Explanation } from '../../lib/node/8-api/status/explain.ts';
+import type { MembersView } from '../../lib/node/8-api/status/status.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { CommandHost } from './support/run-command.ts';
 

@@ -1,7 +1,7 @@
 // @shares-process
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { builtInMachine, Client, type QueryOptions } from '../../lib/index.ts';
-import { ReadBudget } from '../../lib/node/requests/read-budget.ts';
+import { ReadBudget } from '../../lib/node/4-serve-requests/reads/read-budget.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import t from '../support/tap.ts';
 import { pause, until } from '../support/until.ts';

@@ -3,7 +3,7 @@ import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { ENGINE_LEVEL, levelsIn, supportedFeatures } from '../../lib/machine/features.ts';
-import type { Requests } from '../../lib/node/api/requests.ts';
+import type { Requests } from '../../lib/node/8-api/requests/requests.ts';
 import { Scope } from '../../lib/operations/scope.ts';
 import { nodeWithin } from '../../lib/operations/namespace-view.ts';
 import { Deployment } from '../sim/pairs/deployment.ts';

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import t from '../support/tap.ts';
-import type { NodeOptions } from '../../lib/node/options/node-options.ts';
+import type { NodeOptions } from '../../lib/node/0-base/options/node-options.ts';
 import { reset as resetSocket } from '../../lib/transport/sockets.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { freePorts } from '../support/free-ports.ts';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
-import type { MembersView } from '../../lib/node/status/status.ts';
+import type { MembersView } from '../../lib/node/8-api/status/status.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { Load } from '../support/cluster/load.ts';
 import { TestNode } from '../support/cluster/test-node.ts';

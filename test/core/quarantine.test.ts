@@ -2,7 +2,7 @@
 import t from '../support/tap.ts';
 import { RaftCore } from '../../lib/core/raft-core.ts';
 import { EntryKind } from '../../lib/core/types.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../lib/node/0-base/options/options.ts';
 import { Trio } from './support/trio.ts';
 
 const isHealed = (core: RaftCore): boolean => core.recover([2, 3])?.kind === 'unmark';

@@ -1,7 +1,7 @@
 // The time that docs/replicas.md and the example manifests give a replica to close.
 import { AWAITED_MS } from '../../lib/client/shutdown.ts';
-import { LONGEST_STAY_MS } from '../../lib/node/members/stay-for-workers.ts';
-import { LEAVE_LIMIT } from '../../lib/node/replicas/steering.ts';
+import { LONGEST_STAY_MS } from '../../lib/node/6-maintenance/stay-for-workers.ts';
+import { LEAVE_LIMIT } from '../../lib/node/optional/replicas/steering.ts';
 import { defaultLimits } from '../../lib/server/limits.ts';
 import { SimulatedCluster } from '../support/cluster/simulated-cluster.ts';
 import t from '../support/tap.ts';

@@ -3,7 +3,7 @@
 import fs from 'node:fs';
 import { chromium } from 'playwright-core';
 import t, { type Test } from '../support/tap.ts';
-import type { MembersView } from '../../lib/node/status/status.ts';
+import type { MembersView } from '../../lib/node/8-api/status/status.ts';
 import { findBrowser } from '../server/ui/support/browser.ts';
 import { run } from '../support/run-program.ts';
 import { PATIENCE_MS, until } from '../support/until.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
-import { NodeView } from '../../lib/node/status/node-view.ts';
+import { NodeView } from '../../lib/node/8-api/status/node-view.ts';
 import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
 import { beginFrame, endFrame } from '../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../protocol/constants.ts';

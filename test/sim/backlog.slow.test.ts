@@ -2,7 +2,7 @@
 import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { RemoteSnapshots } from '../../lib/log/snapshots/remote-snapshots.ts';
-import type { NodeOptions } from '../../lib/node/options/node-options.ts';
+import type { NodeOptions } from '../../lib/node/0-base/options/node-options.ts';
 import type { RaftNode } from '../../lib/node/node.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { type MachineCosts, slowMachine } from '../node/support/slow-machine.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import type { ChangeOptions } from '../../lib/node/members/membership-change.ts';
+import type { ChangeOptions } from '../../lib/node/4-serve-requests/members/membership-change.ts';
 import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';

@@ -2,7 +2,7 @@
 // Every reason to hand over, with one unfit follower of each kind. Node 1 leads, and a tie would favour node 2.
 import type { Test } from 'tap';
 import t from '../support/tap.ts';
-import { Driver } from '../../lib/node/driver/driver.ts';
+import { Driver } from '../../lib/node/9-turns/driver.ts';
 import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 const TIMEOUT_MS = 200;

@@ -1,7 +1,7 @@
 // @shares-process
 // A member that needs a snapshot may have the last copy of what is damaged in that snapshot.
 import t from '../support/tap.ts';
-import { Snapshots } from '../../lib/node/snapshots/snapshots.ts';
+import { Snapshots } from '../../lib/node/3-apply-writes/snapshots/snapshots.ts';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { readSmallFile, replaceSmallFile } from '../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';

@@ -6,7 +6,7 @@ import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';
 import { collection, defineMachine, type StateMachine } from '../../lib/index.ts';
 import { pagedPartsOf } from '../../lib/machine/paged-parts.ts';
-import { RepairNotices, type RepairNoticesDeps } from '../../lib/node/repair/loss/repair-notices.ts';
+import { RepairNotices, type RepairNoticesDeps } from '../../lib/node/7-repair/data/loss/repair-notices.ts';
 import { decodeRepairNotice } from '../../protocol/peer/peer-repair.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../protocol/namespaces.ts';

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '../support/tap.ts';
-import { describePlace } from '../../lib/node/repair/stores.ts';
+import { describePlace } from '../../lib/node/7-repair/data/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { pageFilesOf, valueOf } from './support/paged-cluster.ts';

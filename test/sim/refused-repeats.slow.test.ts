@@ -2,7 +2,7 @@
 // The repeats of a lost command are refused along with it, and that must hit no other command.
 import t from '../support/tap.ts';
 import { skipsLostValues } from '../../lib/machine/sessions/refusals.ts';
-import { describePlace } from '../../lib/node/repair/stores.ts';
+import { describePlace } from '../../lib/node/7-repair/data/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, upTo } from './support/damaged-cluster.ts';
 import { caughtUp } from './support/left-behind.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
-import type { MembershipTarget } from '../../lib/node/members/membership-plan.ts';
-import { SnapshotTransfers } from '../../lib/node/snapshots/snapshot-transfers.ts';
+import type { MembershipTarget } from '../../lib/node/4-serve-requests/members/membership-plan.ts';
+import { SnapshotTransfers } from '../../lib/node/3-apply-writes/snapshots/snapshot-transfers.ts';
 import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 
 /** Longer than a change may take without progress. */

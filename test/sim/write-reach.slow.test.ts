@@ -1,7 +1,7 @@
 // @shares-process
 // A leader that reaches too few nodes for a write, when a write needs more copies than a majority.
 import t from '../support/tap.ts';
-import { PeerRegistry } from '../../lib/node/peers/peer-registry.ts';
+import { PeerRegistry } from '../../lib/node/0-base/peers/peer-registry.ts';
 import { zoneOf } from '../../lib/testing/scenario.ts';
 import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
 

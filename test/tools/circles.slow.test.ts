@@ -79,13 +79,13 @@ t.test('a file is judged as it stands in the editor', async (t) => {
 
 t.test('folders of a layer import each other in one direction', async (t) => {
   const files = {
-    'lib/node/loop/turn.ts': "import { a } from '../peers/tls/a.ts';",
-    'lib/node/peers/b.ts': "import type { C } from '../loop/c.ts';",
-    'lib/node/node.ts': "import { turn } from './loop/turn.ts';",
+    'lib/node/0-base/loop/turn.ts': "import { a } from '../peers/tls/a.ts';",
+    'lib/node/0-base/peers/b.ts': "import type { C } from '../loop/c.ts';",
+    'lib/node/node.ts': "import { turn } from './0-base/loop/turn.ts';",
   };
   t.strictSame(await complaints(files, 'folder-circles'), [
-    'This closes a circle of folders: lib/node/loop > lib/node/peers > lib/node/loop.',
-    'This closes a circle of folders: lib/node/peers > lib/node/loop > lib/node/peers.',
+    'This closes a circle of folders: lib/node/0-base/loop > lib/node/0-base/peers > lib/node/0-base/loop.',
+    'This closes a circle of folders: lib/node/0-base/peers > lib/node/0-base/loop > lib/node/0-base/peers.',
   ]);
   t.strictSame(await complaints(files), [], 'no file is in a circle');
 });

@@ -89,10 +89,13 @@ function inCore(...files) {
   return files.every((file) => file.startsWith(CORE));
 }
 
-/** The folder below its layer that a file is in, such as `lib/node/loop`. A file directly in its layer stands for itself. */
+/**
+ * The folder below its layer that a file is in, such as `lib/log/disk`, or `lib/node/7-repair/log`, because lib/node has
+ * layers of its own. A file directly in its layer stands for itself.
+ */
 function folderOf(file) {
   const parts = file.split(path.sep);
-  const depth = parts[0] === 'lib' ? 3 : 2;
+  const depth = parts[0] !== 'lib' ? 2 : parts[1] === 'node' ? 4 : 3;
   return parts.slice(0, depth).join(path.sep);
 }
 

@@ -8,11 +8,12 @@
  * - The folders in `PURE` import no package, and of Node's own modules only those in `PURE_MODULES`.
  * - Only the layers in `ANY_PACKAGE` may use other packages than `LIBRARY_PACKAGES`.
  * - Within lib/server, imports go down `SERVER_LAYERS`. So no protocol knows another, and what they share knows none.
+ * - Within lib/node, imports go down `NODE_LAYERS`.
  * - A data type imports from another one only if `TYPE_NEEDS` says so. The others can be deleted with their folders.
  * - Extensions are optional. In lib, only the entry points and lib/built-in, which assembles the default machine and
  *   client, import one.
- * - The driver has every component of a node. One that knew it could reach all others, so each gets what it uses instead:
- *   in lib, only the files in `KNOW_THE_DRIVER` import it.
+ * - The driver has every component of a node, and a `layer.ts` has those of its layer. A component that knew one of them
+ *   could reach all others, so each gets what it uses instead: in lib, only the files in `KNOW_THE_DRIVER` import them.
  */
 import path from 'node:path';
 
@@ -61,6 +62,24 @@ const SERVER_LAYERS = [
   ['server.ts'],
 ];
 
+/** The folders and files of lib/node, from the bottom. */
+const NODE_LAYERS = [
+  '0-base',
+  '1-sensors',
+  '2-batch-writes',
+  '3-apply-writes',
+  '4-serve-requests',
+  '5-leadership',
+  '6-maintenance',
+  '7-repair',
+  '8-api',
+  '9-turns',
+  'start',
+  'optional',
+  'node.ts',
+  'index.ts',
+];
+
 const ENGINE = 'lib/engine.ts';
 const ENTRY_POINT =
   /^(lib\/(engine|((client|operations|primitives|server|testing)\/)?index)|protocol\/index)\.ts$/;
@@ -84,7 +103,7 @@ const ANY_PACKAGE = new Set([
 ]);
 const PURE = ['lib/bytes/', 'lib/data/crdts/state/'];
 const PURE_MODULES = new Set(['node:buffer']);
-const KNOW_THE_DRIVER = ['lib/node/node.ts', 'lib/node/driver/turn.ts', 'lib/node/driver/peer-events.ts'];
+const KNOW_THE_DRIVER = /^lib\/node\/(node|[\w-]+\/layer|9-turns\/(driver|turn|peer-events))\.ts$/;
 
 /** Layer of a path relative to the root, 'entry' for an entry point, undefined outside the layers. */
 function layerOf(file) {
@@ -128,6 +147,7 @@ function checkLayer(file, imported, typeOnly) {
   if (to === 'entry')
     return RANK.get(from) > RANK.get('lib/built-in') ? undefined : `${from} must not import an entry point`;
   if (from === to && from === 'lib/server') return checkServer(file, imported);
+  if (from === to && from === 'lib/node') return checkNode(file, imported);
   if (from === to) return from === 'lib/data' ? checkDataTypes(file, imported) : undefined;
   if (isExtension(to) && from !== 'lib/built-in' && from !== 'bin')
     return `${from} must not import ${to}: in lib, only lib/built-in and the entry points import an extension`;
@@ -150,6 +170,14 @@ function checkServer(file, imported) {
   return `in lib/server, ${from} must not import ${to}: imports go down the layers only`;
 }
 
+function checkNode(file, imported) {
+  const [from, to] = [file, imported].map((name) => name.split('/')[2]);
+  const unknown = [from, to].find((name) => !NODE_LAYERS.includes(name));
+  if (unknown !== undefined) return `'lib/node/${unknown}' has no layer: name it in tools/lint/layers.js`;
+  if (NODE_LAYERS.indexOf(to) <= NODE_LAYERS.indexOf(from)) return undefined;
+  return `in lib/node, ${from} must not import ${to}: imports go down the layers only`;
+}
+
 function checkDataTypes(file, imported) {
   const [from, to] = [file, imported].map((name) => name.split('/')[2]);
   if (from === to || TYPE_NEEDS.get(from)?.includes(to)) return undefined;
@@ -157,9 +185,9 @@ function checkDataTypes(file, imported) {
 }
 
 function checkDriver(file, specifier) {
-  if (!file.startsWith('lib/') || !specifier.endsWith('/driver.ts') || KNOW_THE_DRIVER.includes(file))
+  if (!file.startsWith('lib/') || !/\/(driver|layer)\.ts$/.test(specifier) || KNOW_THE_DRIVER.test(file))
     return undefined;
-  return `only ${KNOW_THE_DRIVER.join(', ')} know the driver: take the components you use`;
+  return 'a component must not know the driver or a whole layer: take the components you use';
 }
 
 function isTypeOnly(node) {

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { LocalChannel } from '../../client/link/local-channel.ts';
-import type { Backup } from '../../node/api/backup.ts';
-import { joinMemoryShares } from '../../node/shortage/memory-shares.ts';
+import type { Backup } from '../../node/7-repair/files/backup.ts';
+import { joinMemoryShares } from '../../node/0-base/process-memory/memory-shares.ts';
 import { nodeWithin } from '../../operations/namespace-view.ts';
 import { Scope } from '../../operations/scope.ts';
 import type { Server } from '../../server/server.ts';

@@ -2,12 +2,12 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import type { WorkPhase } from '../../../protocol/peer/peer-report.ts';
-import type { Backup, BackupOptions } from '../../node/api/backup.ts';
-import type { MemoryShare } from '../../node/shortage/memory-shares.ts';
-import type { LeaderInfo } from '../../node/members/leader-watch.ts';
-import type { NodeFailure } from '../../node/node-failure.ts';
+import type { Backup, BackupOptions } from '../../node/7-repair/files/backup.ts';
+import type { MemoryShare } from '../../node/0-base/process-memory/memory-shares.ts';
+import type { LeaderInfo } from '../../node/5-leadership/leader-watch.ts';
+import type { NodeFailure } from '../../node/0-base/node-failure.ts';
 import type { RaftNode as EngineNode } from '../../node/node.ts';
-import type { ServiceStatus } from '../../node/services/node-service.ts';
+import type { ServiceStatus } from '../../node/4-serve-requests/services/node-service.ts';
 import type { Server } from '../../server/server.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { BlockingWay } from './thread-link.ts';

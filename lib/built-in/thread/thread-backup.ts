@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Backup, BackupOptions } from '../../node/api/backup.ts';
+import type { Backup, BackupOptions } from '../../node/7-repair/files/backup.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import type { NodeThread } from './node-thread.ts';
 

@@ -1,4 +1,4 @@
-import type { NodeOptions } from '../../node/options/node-options.ts';
+import type { NodeOptions } from '../../node/0-base/options/node-options.ts';
 import { badOption, callback, checkOptions, logger as loggerRule } from '../../util/check-options.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';

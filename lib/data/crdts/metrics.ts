@@ -1,4 +1,4 @@
-import type { NodeMetrics } from '../../node/status/status.ts';
+import type { NodeMetrics } from '../../node/8-api/status/status.ts';
 import type { MetricSink } from '../../operations/metric-sink.ts';
 
 export function describeCrdts(to: MetricSink, { merged }: NodeMetrics): void {

@@ -6,7 +6,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import type { Client } from '../../client/client.ts';
 import { ChangeFeed, type ChangeSyntax, WATCH_ENDED, type Watched } from './change-feed.ts';
 import { MapChanges, typeOf } from './map-changes.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import { FanOut } from '../../server/conversions/fan-out.ts';
 import type { Reply } from '../../server/routes/http-reply.ts';
 import type { Request } from '../../server/routes/http-request.ts';

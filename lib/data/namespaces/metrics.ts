@@ -1,7 +1,7 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import { nestedIn } from '../../machine/nested.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import type { NodeMetrics } from '../../node/status/status.ts';
+import type { NodeMetrics } from '../../node/8-api/status/status.ts';
 import type { MetricSink, Values } from '../../operations/metric-sink.ts';
 
 export function describeNamespaces(to: MetricSink, _: NodeMetrics, machine: StateMachine | undefined): void {

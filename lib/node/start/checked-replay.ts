@@ -6,11 +6,11 @@ import type { LogStore, Recovery } from '../../log/log-store.ts';
 import type { Effects } from '../../machine/effects.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { type Runtime, yieldToIo } from '../../util/runtime.ts';
-import { advice } from '../answers/divergence.ts';
-import type { Unchecked } from '../loop/answer-recorder.ts';
-import { compare, MAX_RECALLED } from '../loop/answer-records.ts';
-import { applyRecord, MAX_TURN_MS } from '../loop/applier.ts';
-import { refusedBy } from '../repair/loss/amendments.ts';
+import { advice } from '../3-apply-writes/answers/divergence.ts';
+import type { Unchecked } from '../0-base/opened/answer-recorder.ts';
+import { compare, MAX_RECALLED } from '../0-base/opened/answer-records.ts';
+import { applyRecord, MAX_TURN_MS } from '../3-apply-writes/apply/applier.ts';
+import { refusedBy } from '../7-repair/data/loss/amendments.ts';
 
 const READ_BYTES = 1 << 18;
 /** Room for the cleaner, and for what the next entry changes. */

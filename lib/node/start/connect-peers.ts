@@ -9,12 +9,12 @@ import type { PeerTls } from '../../transport/tls/peer-tls.ts';
 import type { TcpTransportOptions } from '../../transport/transport-options.ts';
 import type { PeerPolicy, TransportEvents } from '../../transport/transport.ts';
 import { shellCommand } from '../../util/text.ts';
-import { announce } from '../auto-id/joining-nodes.ts';
-import { announcedFeatures } from '../members/activation.ts';
-import { listenEverywhere } from '../options/listen-place.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import { isSameList, listText } from '../peers/cluster-list.ts';
-import { ASK_TIMEOUT_MS, type Introduce, withinCluster } from '../peers/introduce.ts';
+import { announce } from '../0-base/peers/joining-nodes.ts';
+import { announcedFeatures } from '../4-serve-requests/members/activation.ts';
+import { listenEverywhere } from '../0-base/options/listen-place.ts';
+import type { ResolvedOptions } from '../0-base/options/options.ts';
+import { isSameList, listText } from '../8-api/status/cluster-list.ts';
+import { ASK_TIMEOUT_MS, type Introduce, withinCluster } from '../0-base/peers/introduce.ts';
 
 export interface ConnectPeersOptions {
   readonly directory: Pick<DataDirectory, 'identity' | 'isNew' | 'peers'>;

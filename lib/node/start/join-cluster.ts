@@ -1,11 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { JoinedCluster } from '../../log/directory/data-directory.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import { commonLabel } from '../peers/cluster-list.ts';
-import { mustHaveName } from '../peers/cluster-name.ts';
-import { askMembers, type Introduce, keepAsking, newestOf } from '../peers/introduce.ts';
-import { mustKnowFeatures } from '../peers/peer-registry.ts';
+import type { ResolvedOptions } from '../0-base/options/options.ts';
+import { commonLabel } from '../8-api/status/cluster-list.ts';
+import { mustHaveName } from './cluster-name.ts';
+import { askMembers, type Introduce, keepAsking, newestOf } from '../0-base/peers/introduce.ts';
+import { mustKnowFeatures } from '../0-base/peers/peer-registry.ts';
 
 /**
  * Finds out which cluster a node with a new directory joins: asks the addresses it was given until a member answers.

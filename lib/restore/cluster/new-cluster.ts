@@ -8,7 +8,7 @@ import { makeDirectory } from '../../log/disk/node-disk.ts';
 import { inheritOwner } from '../../log/disk/ownership.ts';
 import { checkEmpty, type NewIdentity } from '../../log/directory/new-directory.ts';
 import { Restoration } from '../../machine/sessions/restoration.ts';
-import type { Successor } from '../../node/backup/restored-log.ts';
+import type { Successor } from '../../node/optional/backup/restored-log.ts';
 import { counted, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { clientPorts, peerList } from '../../command-line/addresses.ts';
@@ -18,8 +18,8 @@ import { ownCommand } from '../../command-line/own-command.ts';
 import { printLine } from '../../command-line/print.ts';
 import { ownPartsIn } from '../replay/past-machine.ts';
 import type { ProgressDisk } from '../source/progress-disk.ts';
-import { nameText } from '../../node/peers/cluster-name.ts';
-import { nameOfSlot } from '../../node/replicas/volume.ts';
+import { nameText } from '../../node/start/cluster-name.ts';
+import { nameOfSlot } from '../../node/optional/replicas/volume.ts';
 import { addSlots, replaceSlots, volumeAround, whileRestoring } from './replica-volume.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */

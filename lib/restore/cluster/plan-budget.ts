@@ -2,8 +2,8 @@ import { freemem } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { containerUsedBytes } from '../../node/shortage/memory-limits.ts';
-import { processMemory } from '../../node/shortage/process-memory.ts';
+import { containerUsedBytes } from '../../node/0-base/process-memory/memory-limits.ts';
+import { processMemory } from '../../node/0-base/process-memory/process-memory.ts';
 import { hasNodeFlag, YOUNG_GENERATION } from '../../util/node-flags.ts';
 import type { MemoryBudget } from '../replay/past-state.ts';
 

@@ -5,7 +5,7 @@ import { toStderr } from '../../command-line/numbers.ts';
 import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
 import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
 import { RESTORING } from '../../log/directory-layout.ts';
-import { type SlotLock, SystemVolumeFiles } from '../../node/replicas/volume-files.ts';
+import { type SlotLock, SystemVolumeFiles } from '../../node/optional/replicas/volume-files.ts';
 
 /** Returns the `dataDir` of replicas in which this directory is a slot; null if it is none. */
 export function volumeAround(directory: string): string | null {

@@ -4,7 +4,7 @@ import { checkOthers } from '../../backup/choose-history.ts';
 import { findRestorePoint } from '../../backup/restore-point.ts';
 import { toStderr } from '../../command-line/numbers.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
-import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
+import { amendmentsIn, refusedBy } from '../../node/7-repair/data/loss/amendments.ts';
 import { importMachine } from '../replay/past-machine.ts';
 import { contentOf, type PastState } from '../replay/past-state.ts';
 import { describeGaps } from '../source/backup-gaps.ts';

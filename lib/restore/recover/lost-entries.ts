@@ -6,7 +6,7 @@ import { type LostEntries, type StandIn, standInsOf } from '../../log/repair/sta
 import { describeChance } from '../../log/segments/correct-record.ts';
 import { covers } from '../../machine/features.ts';
 import { encodeRestoration, Restoration } from '../../machine/sessions/restoration.ts';
-import { bootstrapOf } from '../../node/options/options.ts';
+import { bootstrapOf } from '../../node/0-base/options/options.ts';
 
 export function nameEntries({ first, last }: EntryRange): string {
   return first === last ? `entry ${first}` : `entries ${first} to ${last}`;

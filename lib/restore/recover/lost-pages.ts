@@ -10,7 +10,7 @@ import { DirectPageDevice } from '../../log/pages/direct-page-device.ts';
 import { contentOfFile } from '../../log/snapshots/snapshot-file.ts';
 import type { SnapshotReport } from '../../log/snapshots/snapshot-files.ts';
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import { describePlace, type Store, storesOf } from '../../node/repair/stores.ts';
+import { describePlace, type Store, storesOf } from '../../node/7-repair/data/stores.ts';
 import { ownPartsIn, withStandIns } from '../replay/past-machine.ts';
 
 /**

@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { describeDamage } from '../../node/health/quarantine-guard.ts';
+import { describeDamage } from '../../node/7-repair/log/quarantine-guard.ts';
 import { realpathSync } from 'node:fs';
 import { confirm } from '../../command-line/confirm.ts';
 import { type DirectoryLock, lockDirectory } from '../../log/directory-lock/directory-lock.ts';
@@ -12,8 +12,12 @@ import { writeNewDirectory } from '../../log/directory/new-directory.ts';
 import { SalvagedLog } from '../../log/directory/salvage-log.ts';
 import { NodeDisk } from '../../log/disk/node-disk.ts';
 import { Restoration } from '../../machine/sessions/restoration.ts';
-import { firstConfig, firstEntries } from '../../node/backup/restored-log.ts';
-import { combineLogs, planRecovery, type RecoveryPlan } from '../../node/members/recovery-plan.ts';
+import { firstConfig, firstEntries } from '../../node/optional/backup/restored-log.ts';
+import {
+  combineLogs,
+  planRecovery,
+  type RecoveryPlan,
+} from '../../node/4-serve-requests/members/recovery-plan.ts';
 import { SERVICES } from '../../built-in/services.ts';
 import { namedNodes, oneLine } from '../../util/text.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';

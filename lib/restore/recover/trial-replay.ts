@@ -15,11 +15,11 @@ import { SKIPS_IDS, SKIPS_LOST_VALUES } from '../../machine/sessions/refusals.ts
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { isOfTick } from '../../machine/timer-pauses.ts';
-import { applyRecord } from '../../node/loop/applier.ts';
-import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
-import { positionOf } from '../../node/repair/loss/answered-commands.ts';
-import { forecast } from '../../node/repair/loss/forecast.ts';
-import { processLimitBytes } from '../../node/shortage/memory-limits.ts';
+import { applyRecord } from '../../node/3-apply-writes/apply/applier.ts';
+import { amendmentsIn, refusedBy } from '../../node/7-repair/data/loss/amendments.ts';
+import { positionOf } from '../../node/7-repair/data/loss/answered-commands.ts';
+import { forecast } from '../../node/7-repair/data/loss/forecast.ts';
+import { processLimitBytes } from '../../node/0-base/process-memory/memory-limits.ts';
 import { SERVER_MACHINE } from '../../util/default-machine.ts';
 import { standInsFor } from './lost-entries.ts';
 import { placesIn, withSnapshot } from './lost-pages.ts';

@@ -13,7 +13,7 @@ import { covers, isOfEngine } from '../../machine/features.ts';
 import { endsOf } from '../../machine/router.ts';
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { type ApplyMeta, askMachine, type StateMachine } from '../../machine/state-machine.ts';
-import { applyRecord } from '../../node/loop/applier.ts';
+import { applyRecord } from '../../node/3-apply-writes/apply/applier.ts';
 import type { CopySource } from '../../operations/data-copy.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';

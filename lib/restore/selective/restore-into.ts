@@ -15,7 +15,7 @@ import { printLine } from '../../command-line/print.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import type { BackupFile } from '../../log/snapshots/backup-file.ts';
 import { withRefusals } from '../../machine/sessions/state-snapshot.ts';
-import { amendmentsIn, refusedBy } from '../../node/repair/loss/amendments.ts';
+import { amendmentsIn, refusedBy } from '../../node/7-repair/data/loss/amendments.ts';
 import { commandIn, type JobId } from '../../operations/data-copy.ts';
 import { counted, idsText, oneLine, shellCommand } from '../../util/text.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';

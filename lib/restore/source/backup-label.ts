@@ -1,7 +1,7 @@
 import { type ClusterLabel, compareLabels } from '../../../protocol/cluster-label.ts';
 import type { Client } from '../../client/client.ts';
 import type { Config } from '../../core/types.ts';
-import { identityOf } from '../../node/peers/own-cluster.ts';
+import { identityOf } from '../../node/0-base/peers/own-cluster.ts';
 
 /** Returns the label of the cluster that made a backup, from its ID and a configuration in the backup. */
 export function backupLabel(clusterId: string, { features }: Config): ClusterLabel {

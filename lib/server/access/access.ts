@@ -1,6 +1,6 @@
 import type { Right } from '../../../protocol/constants.ts';
 import { exactTextOf } from '../../bytes/marked-text.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import {
   type FileReading,
   PolledFiles,

@@ -6,8 +6,8 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { Status } from '../../../protocol/constants.ts';
-import type { Requests } from '../../node/api/requests.ts';
-import type { Sink } from '../../node/loop/replies.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
+import type { Sink } from '../../node/0-base/loop/replies.ts';
 
 /**
  * The requests of one connection that wait until there is something to take. They have a sink of their own, so that they

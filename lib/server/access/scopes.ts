@@ -5,7 +5,7 @@ import {
   MAX_NAMESPACES,
   NAMESPACE_FORM,
 } from '../../../protocol/namespaces.ts';
-import { holdingsOf, type Requests } from '../../node/api/requests.ts';
+import { holdingsOf, type Requests } from '../../node/8-api/requests/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import type { Grant } from '../../operations/grants.ts';
 import { Permissions } from '../../operations/permissions.ts';

@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeErrorBody, frameFlags } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import type { Sink } from '../../node/loop/replies.ts';
+import type { Sink } from '../../node/0-base/loop/replies.ts';
 import type { Reply } from '../routes/http-reply.ts';
 import type { AuditActor, AuditEvent, AuditLog } from './audit-log.ts';
 

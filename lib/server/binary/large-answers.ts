@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import type { AnswerMemory } from '../../node/loop/replies.ts';
+import type { AnswerMemory } from '../../node/0-base/loop/replies.ts';
 import type { MemoryPool, Reservation } from '../memory/memory-pool.ts';
 import type { RawResult, RequestMemory } from '../memory/request-memory.ts';
 import type { Flow } from '../connections/flow.ts';

@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import { RoundSize } from '../rounds.ts';
 
 /**

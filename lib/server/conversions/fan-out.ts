@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import { Fifo } from '../../util/fifo.ts';
 
 /** How long all streams together write in one iteration of the event loop. */

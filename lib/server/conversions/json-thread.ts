@@ -5,7 +5,7 @@ import { type MessagePort, Worker } from 'node:worker_threads';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
-import { countNativeBytes } from '../../node/shortage/process-memory.ts';
+import { countNativeBytes } from '../../node/0-base/process-memory/process-memory.ts';
 import { Preloads, type ThreadFlags } from '../../util/preloads.ts';
 import { withPrivatePort } from '../../util/private-port.ts';
 import { jsonProgram } from './json-program.ts';

@@ -8,7 +8,7 @@ import { hasTimeout, type Request } from '../routes/http-request.ts';
 import type { Route } from '../routes/http-routes.ts';
 import { refuseParameter, refuseStray } from '../routes/request-fields.ts';
 import { malformed } from '../../operations/operation-request.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 
 /** How long a change is tried if the request sets no timeout. A new node may need long to catch up. */
 const CHANGE_TIMEOUT_MS = 50_000;

@@ -14,7 +14,7 @@ import { LIVE_ROUTE, LiveStream, loadWebSockets } from './live-stream.ts';
 import { logRoute } from './log-route.ts';
 import { loadPrometheus, metricsRoute, nodeRoutes } from './node-routes.ts';
 import { RequestAnswerer } from './request-answerer.ts';
-import { holdingsOf } from '../../node/api/requests.ts';
+import { holdingsOf } from '../../node/8-api/requests/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { SharedClients } from '../shared-clients.ts';
 

@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
-import type { Requests } from '../../node/api/requests.ts';
-import { UNCONFIRMED, type Unready, unreadyByStatus } from '../../node/status/readiness.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
+import { UNCONFIRMED, type Unready, unreadyByStatus } from '../../node/8-api/status/readiness.ts';
 import { TEXT } from '../routes/content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../routes/http-reply.ts';
 import { type Route, shownPath } from '../routes/http-routes.ts';

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
-import { closeLargest, type CutOff } from '../../node/loop/replies.ts';
+import { closeLargest, type CutOff } from '../../node/0-base/loop/replies.ts';
 import { flushedBytes } from '../../transport/flushed-bytes.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES } from '../../transport/tls/tls-socket.ts';

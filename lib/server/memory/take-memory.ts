@@ -5,7 +5,7 @@ import { frameKind, frameRequestId } from '../../../protocol/client/client-codec
 import { frameEnd } from '../../../protocol/client/write-frame.ts';
 import { Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { LargeTake } from '../../machine/abilities.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import { FREE_BYTES } from './input-memory.ts';

@@ -1,9 +1,9 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
-import type { IntegrityStatus } from '../../node/status/status.ts';
+import type { IntegrityStatus } from '../../node/8-api/status/status.ts';
 import type { PagingStatus } from '../../bytes/paging/pager.ts';
-import type { MemoryStatus } from '../../node/shortage/memory-guard.ts';
-import type { BackupStatus } from '../../node/services/node-service.ts';
-import type { NodeMetrics } from '../../node/status/status.ts';
+import type { MemoryStatus } from '../../node/4-serve-requests/shortage/memory-guard.ts';
+import type { BackupStatus } from '../../node/4-serve-requests/services/node-service.ts';
+import type { NodeMetrics } from '../../node/8-api/status/status.ts';
 import type { MetricSink } from '../../operations/metric-sink.ts';
 import type { ServerCounts } from './server-counts.ts';
 

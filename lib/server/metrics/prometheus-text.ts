@@ -6,7 +6,7 @@ import {
 } from 'node:perf_hooks';
 import { setImmediate, setTimeout } from 'node:timers';
 import { collectDefaultMetrics, type Histogram, Registry } from 'prom-client';
-import type { LatencyCounts } from '../../node/loop/latency.ts';
+import type { LatencyCounts } from '../../node/1-sensors/health/latency.ts';
 import type { Labels, MetricSink, Values } from '../../operations/metric-sink.ts';
 
 type Kind = 'counter' | 'gauge' | 'histogram';

@@ -1,6 +1,6 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
-import type { Requests } from '../../node/api/requests.ts';
-import type { ServedClients } from '../../node/telemetry/recorder.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
+import type { ServedClients } from '../../node/8-api/telemetry/recorder.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import type { Access } from '../access/access.ts';
 import type { Route } from '../routes/http-routes.ts';

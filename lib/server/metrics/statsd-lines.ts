@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { LatencyCounts } from '../../node/loop/latency.ts';
+import type { LatencyCounts } from '../../node/1-sensors/health/latency.ts';
 import type { Labels, MetricSink, Values } from '../../operations/metric-sink.ts';
 import { SentGauges } from './sent-gauges.ts';
 

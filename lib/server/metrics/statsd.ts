@@ -5,7 +5,7 @@ import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { parseAddress } from '../../../protocol/address.ts';
 import { messageOf } from '../../../protocol/errors.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import { info } from '../../util/finding.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';

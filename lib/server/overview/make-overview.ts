@@ -1,11 +1,11 @@
 import type { NodeEvent, NodeSummary, SummaryFinding } from '../../../protocol/peer/peer-summary.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Requests } from '../../node/api/requests.ts';
-import { spareText, spareVoters, type SpareVoters } from '../../node/members/quorum-view.ts';
-import type { ServiceStatus } from '../../node/services/node-service.ts';
-import type { MembersView, MemberView, NodeStatus } from '../../node/status/status.ts';
-import type { Telemetry } from '../../node/telemetry/telemetry.ts';
-import { adviceFor, type LocalFaults } from '../../node/status/finding-advice.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
+import { spareText, spareVoters, type SpareVoters } from '../../node/4-serve-requests/members/quorum-view.ts';
+import type { ServiceStatus } from '../../node/4-serve-requests/services/node-service.ts';
+import type { MembersView, MemberView, NodeStatus } from '../../node/8-api/status/status.ts';
+import type { Telemetry } from '../../node/8-api/telemetry/telemetry.ts';
+import { adviceFor, type LocalFaults } from '../../node/8-api/status/finding-advice.ts';
 import { namedNodes } from '../../util/text.ts';
 import type {
   Overview,

@@ -1,9 +1,15 @@
 import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Requests } from '../../node/api/requests.ts';
-import { type Figure, FIGURES, KEPT_SECONDS, type Recorder, STEP_MS } from '../../node/telemetry/recorder.ts';
-import type { Telemetry } from '../../node/telemetry/telemetry.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
+import {
+  type Figure,
+  FIGURES,
+  KEPT_SECONDS,
+  type Recorder,
+  STEP_MS,
+} from '../../node/8-api/telemetry/recorder.ts';
+import type { Telemetry } from '../../node/8-api/telemetry/telemetry.ts';
 import { errorReply, jsonReply, type Reply } from '../routes/http-reply.ts';
 import type { Route } from '../routes/http-routes.ts';
 import type { ClientTable } from './client-table.ts';

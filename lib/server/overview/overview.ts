@@ -1,6 +1,6 @@
 import type { EventKind } from '../../../protocol/peer/peer-summary.ts';
 import type { NodeId, Role } from '../../core/types.ts';
-import type { QuorumView } from '../../node/members/quorum-view.ts';
+import type { QuorumView } from '../../node/4-serve-requests/members/quorum-view.ts';
 
 /**
  * The state of a cluster as one node knows it, with the worst problems first: the answer to `GET /v1/overview`. The

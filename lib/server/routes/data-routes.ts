@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { type Holdings, holds } from '../../machine/holdings.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { MachineCalls } from '../../operations/machine-calls.ts';
 import { errorReply } from './http-reply.ts';

@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../operations/run-options.ts';
 import type { ServerLimits } from '../limits.ts';
 import type { Scope } from '../../operations/scope.ts';

@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { networkOf } from '../../../protocol/address.ts';
-import { countNativeBytes } from '../../node/shortage/process-memory.ts';
+import { countNativeBytes } from '../../node/0-base/process-memory/process-memory.ts';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { closeWhenReset, readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
 import { setNewest } from '../../util/recently-used.ts';

@@ -5,7 +5,7 @@ import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
 import { LocalChannel } from '../../client/link/local-channel.ts';
 import { OVERWRITTEN, peerOf, type Place, type SimNetwork, SimPipe } from './sim-network.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Requests } from '../../node/api/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 
 /** A node that clients can connect to. */
 interface SimServer {

@@ -1,5 +1,5 @@
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { HeldMemory, ProcessMemory } from '../../node/shortage/process-memory.ts';
+import type { HeldMemory, ProcessMemory } from '../../node/0-base/process-memory/process-memory.ts';
 
 const NOTHING: HeldMemory = { heap: 0, buffers: 0 };
 

@@ -5,7 +5,7 @@ import type { BackupPage, BackupStore } from '../../../lib/backup/stores/backup-
 import { recordsIn } from '../../../protocol/record.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { applyRecord } from '../../../lib/node/loop/applier.ts';
+import { applyRecord } from '../../../lib/node/3-apply-writes/apply/applier.ts';
 
 export const KEY: string = '1f'.repeat(32);
 export const OTHER_KEY: string = '2e'.repeat(32);

@@ -1,7 +1,7 @@
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
 import type { Client } from '../../../lib/built-in/client.ts';
-import type { BackupStatus } from '../../../lib/node/services/node-service.ts';
-import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import type { BackupStatus } from '../../../lib/node/4-serve-requests/services/node-service.ts';
+import type { NodeOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import { MemoryStore } from './memory-store.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 

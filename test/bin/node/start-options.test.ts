@@ -4,7 +4,7 @@ import t from '../../support/tap.ts';
 import { nodeSettings, serverSettings } from '../../../bin/node/node-settings.ts';
 import { FLAGS, type NumberedOptions, startOptions } from '../../../bin/node/start-options.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { resolveOptions } from '../../../lib/node/options/options.ts';
+import { resolveOptions } from '../../../lib/node/0-base/options/options.ts';
 import { resolveLimits } from '../../../lib/server/limits.ts';
 
 function parsed(...args: string[]): NumberedOptions {

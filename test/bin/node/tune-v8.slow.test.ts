@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { processLimitBytes } from '../../../lib/node/shortage/memory-limits.ts';
+import { processLimitBytes } from '../../../lib/node/0-base/process-memory/memory-limits.ts';
 import t, { type Test } from '../../support/tap.ts';
 import { moduleUrl } from '../../support/module-path.ts';
 import { freePorts } from '../../support/free-ports.ts';

@@ -6,7 +6,7 @@ import type { NodeSide } from '../../../lib/built-in/thread/sides.ts';
 import { ThreadLink } from '../../../lib/built-in/thread/thread-link.ts';
 import { optionsForThread } from '../../../lib/built-in/thread/thread-options.ts';
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
-import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import type { NodeOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';
 

@@ -49,7 +49,7 @@ t.test('a thread that dies is a failure of its node, which can start again', asy
 const REPORT = `
 import { workerData } from 'node:worker_threads';
 import { writeSync } from 'node:fs';
-import { heapLimitBytes } from ${JSON.stringify(moduleUrl('lib/node/shortage/memory-limits.ts'))};
+import { heapLimitBytes } from ${JSON.stringify(moduleUrl('lib/node/0-base/process-memory/memory-limits.ts'))};
 if (workerData?.blocking) writeSync(1, heapLimitBytes() / 2 ** 20 + '\\n');`;
 
 t.test("a raised --max-old-space-size is the heap limit of a node's thread", async (t) => {

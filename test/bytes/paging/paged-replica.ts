@@ -6,7 +6,7 @@ import type { LogDamage } from '../../../lib/log/log-store.ts';
 import { DirectPageDevice } from '../../../lib/log/pages/direct-page-device.ts';
 import { streamBytesOf } from '../../../lib/log/snapshots/snapshot-file.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { readNewest, writeSnapshot } from '../../../lib/node/snapshots/snapshot-content.ts';
+import { readNewest, writeSnapshot } from '../../../lib/node/3-apply-writes/snapshots/snapshot-content.ts';
 import type { Runtime } from '../../../lib/util/runtime.ts';
 import { config } from '../../log/support/log-model.ts';
 import type { Random } from '../../support/random.ts';

@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { endOf, takeWhenReady } from '../../../lib/client/calls/keyed-steps.ts';
 import { Client } from '../../../lib/client/index.ts';
-import { Waiters } from '../../../lib/node/requests/waiters.ts';
+import { Waiters } from '../../../lib/node/4-serve-requests/reads/waiters.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { steadyClock } from '../../support/steady-clock.ts';

@@ -3,10 +3,10 @@ import type { Channel } from '../../../lib/client/link/channel.ts';
 import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
-import type { Sink } from '../../../lib/node/loop/replies.ts';
-import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
-import type { Requests } from '../../../lib/node/api/requests.ts';
-import type { NodeStatus } from '../../../lib/node/status/status.ts';
+import type { Sink } from '../../../lib/node/0-base/loop/replies.ts';
+import type { LeaderInfo } from '../../../lib/node/5-leadership/leader-watch.ts';
+import type { Requests } from '../../../lib/node/8-api/requests/requests.ts';
+import type { NodeStatus } from '../../../lib/node/8-api/status/status.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import {
   encodeResponse,

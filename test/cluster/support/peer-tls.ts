@@ -1,6 +1,6 @@
 import type { Test } from 'tap';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
-import type { NodeTlsOptions } from '../../../lib/node/options/node-options.ts';
+import type { NodeTlsOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 import { TestAuthority } from '../../transport/support/peer-certificates.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import type { Message } from '../../../lib/core/types.ts';
-import { bootstrapOf } from '../../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../../lib/node/0-base/options/options.ts';
 import { T, Trio } from '../support/trio.ts';
 
 /** Node 1 as a candidate of term 1, and whether it would help node 2 to win term 2. */

@@ -1,7 +1,7 @@
 import { RaftCore } from '../../../lib/core/raft-core.ts';
 import type { CoreInit, CoreOptions } from '../../../lib/core/state.ts';
 import type { Message, NodeId } from '../../../lib/core/types.ts';
-import { bootstrapOf } from '../../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../../lib/node/0-base/options/options.ts';
 
 export const T = 1000;
 

@@ -2,7 +2,7 @@
 import { cpSync, readdirSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from '../../support/tap.ts';
-import type { Explanation } from '../../../lib/node/status/explain.ts';
+import type { Explanation } from '../../../lib/node/8-api/status/explain.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { cordwood } from '../../support/run-program.ts';

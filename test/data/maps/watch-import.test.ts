@@ -11,7 +11,7 @@ import type { SnapshotStore } from '../../../lib/log/log-store.ts';
 import { SKIPPED_REVISIONS_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { RecentChanges } from '../../../lib/node/snapshots/recent-changes.ts';
+import { RecentChanges } from '../../../lib/node/0-base/opened/recent-changes.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -2,7 +2,7 @@
 // the image.
 import { mkdirSync, readFileSync } from 'node:fs';
 import t, { type Test } from '../../support/tap.ts';
-import type { NodeStatus } from '../../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../../lib/node/8-api/status/status.ts';
 import { until } from '../../support/until.ts';
 import type { Image } from './build-image.ts';
 import { Container, openNetwork } from './container.ts';

@@ -6,7 +6,7 @@ import type { RecoveryStep } from '../../../lib/core/recovery/steps.ts';
 import type { EntryId, Message, NodeId, Term } from '../../../lib/core/types.ts';
 import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { LogWrite } from '../../../lib/log/log-store.ts';
-import type { Driver } from '../../../lib/node/driver/driver.ts';
+import type { Driver } from '../../../lib/node/9-turns/driver.ts';
 import { Lane, PeerKind, SnapshotStatus } from '../../../protocol/constants.ts';
 import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { Config, EntryId, Index, NodeId, Term } from '../../../lib/core/types.ts';
-import { announcedFeatures } from '../../../lib/node/members/activation.ts';
+import { announcedFeatures } from '../../../lib/node/4-serve-requests/members/activation.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { ageMarkPath, writeAgeMark } from '../../../lib/log/recovery/age-mark.ts';

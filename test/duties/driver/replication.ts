@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Index } from '../../../lib/core/types.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
-import { changeConfig } from '../../../lib/node/members/config-change.ts';
+import { changeConfig } from '../../../lib/node/4-serve-requests/members/config-change.ts';
 import { Lane, Status } from '../../../protocol/constants.ts';
 import { encodeCommands } from '../../../protocol/peer/peer-repair.ts';
 import { duty, type DutyCase } from '../support/duty-case.ts';

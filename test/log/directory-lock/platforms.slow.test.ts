@@ -101,7 +101,7 @@ t.test('on Windows, a directory that has a holder is refused without waiting', {
   t.equal((await run(t, testDir(t), WINDOWS, code).finished).stdout, 'DIRECTORY_LOCKED 1\n');
 });
 
-const VOLUME = `const { SystemVolumeFiles } = await import(${moduleOf('../node/replicas/volume-files.ts')});`;
+const VOLUME = `const { SystemVolumeFiles } = await import(${moduleOf('../node/optional/replicas/volume-files.ts')});`;
 
 t.test('on Windows, a replica replaces its note while another one reads it', { skip }, async (t) => {
   const code = `${VOLUME}

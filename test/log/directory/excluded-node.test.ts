@@ -2,8 +2,8 @@
 import t from '../../support/tap.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { bootstrapOf } from '../../../lib/node/options/options.ts';
-import { PeerRegistry } from '../../../lib/node/peers/peer-registry.ts';
+import { bootstrapOf } from '../../../lib/node/0-base/options/options.ts';
+import { PeerRegistry } from '../../../lib/node/0-base/peers/peer-registry.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { failFiles } from '../../support/fail-files.ts';
 

@@ -4,7 +4,7 @@ import { AnswerFiles } from '../../../lib/log/directory/answer-files.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { REASON_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
-import { settle } from '../../../lib/node/answers/settle.ts';
+import { settle } from '../../../lib/node/3-apply-writes/answers/settle.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { Deployment } from '../../sim/pairs/deployment.ts';
 import type { ClusterEvent } from '../../sim/pairs/pair-run.ts';

@@ -16,7 +16,7 @@ import { TransactionPart } from '../../../lib/data/transactions/state/transactio
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { spaceUseOf } from '../../../lib/machine/lookups.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { quotaShortage } from '../../../lib/node/shortage/shortages.ts';
+import { quotaShortage } from '../../../lib/node/4-serve-requests/shortage/shortages.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { PATIENCE_MS } from '../../support/until.ts';

@@ -13,7 +13,7 @@ import { withOwner } from '../../../lib/machine/sessions/keys/key-owners.ts';
 import { encodeReceipt } from '../../../lib/machine/sessions/receipt.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { defaultSessionLimits } from '../../../lib/machine/sessions/session-table.ts';
-import { aboutKeyRetention, keyMetricsOf } from '../../../lib/node/status/key-retention.ts';
+import { aboutKeyRetention, keyMetricsOf } from '../../../lib/node/8-api/status/key-retention.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { PagedDisk, SMALL_FILES } from '../../bytes/paging/paged-disk.ts';

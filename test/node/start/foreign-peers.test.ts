@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { compareClusters, ForeignPeers } from '../../../lib/node/start/connect-peers.ts';
-import { bootstrapOf } from '../../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../../lib/node/0-base/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 
 function introduction(nodeId: number, list: string, over: Partial<Introduction> = {}): Introduction {

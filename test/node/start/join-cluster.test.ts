@@ -7,7 +7,7 @@ import {
   nobody,
   resolveOptions,
   type ResolvedOptions,
-} from '../../../lib/node/options/options.ts';
+} from '../../../lib/node/0-base/options/options.ts';
 import { systemRuntime, type Runtime } from '../../../lib/util/runtime.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';

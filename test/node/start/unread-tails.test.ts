@@ -1,6 +1,9 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { UncheckedTails, type UncheckedTailsDeps } from '../../../lib/node/answers/unchecked-tails.ts';
+import {
+  UncheckedTails,
+  type UncheckedTailsDeps,
+} from '../../../lib/node/3-apply-writes/answers/unchecked-tails.ts';
 
 t.test('tails that could not be read are replaced only when all members have agreed with them', async (t) => {
   const stored: unknown[] = [];

@@ -1,6 +1,6 @@
 import { readerInto } from '../../../lib/client/link/local-channel.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
-import type { Sink } from '../../../lib/node/loop/replies.ts';
+import type { Sink } from '../../../lib/node/0-base/loop/replies.ts';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import {
   encodeCommand,

@@ -1,5 +1,5 @@
 import { StackMachine } from '../../../lib/index.ts';
-import type { ProcessMemory } from '../../../lib/node/shortage/memory-guard.ts';
+import type { ProcessMemory } from '../../../lib/node/0-base/process-memory/process-memory.ts';
 
 const MIB = 1 << 20;
 

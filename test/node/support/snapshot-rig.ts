@@ -2,9 +2,15 @@ import type { SnapshotMeta } from '../../../lib/core/types.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { LogStore } from '../../../lib/log/log-store.ts';
-import { Holds } from '../../../lib/node/holds/holds.ts';
-import { type ReceivingDeps, SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
-import { type SendingDeps, SnapshotTransfers } from '../../../lib/node/snapshots/snapshot-transfers.ts';
+import { Holds } from '../../../lib/node/0-base/holds/holds.ts';
+import {
+  type ReceivingDeps,
+  SnapshotReceiver,
+} from '../../../lib/node/3-apply-writes/snapshots/snapshot-receiver.ts';
+import {
+  type SendingDeps,
+  SnapshotTransfers,
+} from '../../../lib/node/3-apply-writes/snapshots/snapshot-transfers.ts';
 import { OVERWRITTEN } from '../../../lib/testing/cluster/sim-network.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 import type { Runtime } from '../../../lib/util/runtime.ts';

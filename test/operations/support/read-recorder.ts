@@ -5,8 +5,8 @@ import type { Address } from '../../../lib/bytes/paging/page-record.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { forecast } from '../../../lib/node/repair/loss/forecast.ts';
-import { storesOf } from '../../../lib/node/repair/stores.ts';
+import { forecast } from '../../../lib/node/7-repair/data/loss/forecast.ts';
+import { storesOf } from '../../../lib/node/7-repair/data/stores.ts';
 import { PagedDisk, SMALL_FILES } from '../../bytes/paging/paged-disk.ts';
 import { type Answer, applyOne } from '../../machine/support/run-machine.ts';
 

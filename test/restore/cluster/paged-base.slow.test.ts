@@ -8,8 +8,8 @@ import { builtInMachine, Client, collection, defineMachine, RaftNode } from '../
 import { streamNewDirectory } from '../../../lib/log/directory/new-directory.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { Restoration } from '../../../lib/machine/sessions/restoration.ts';
-import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
-import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import { beginningAt } from '../../../lib/node/optional/backup/restored-log.ts';
+import type { NodeOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';

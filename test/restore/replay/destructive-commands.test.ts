@@ -6,7 +6,7 @@ import { MergedKind } from '../../../lib/data/crdts/operations.ts';
 import { encodeDrop, encodeRetire, encodeSettle } from '../../../lib/data/crdts/state/decisions.ts';
 import { REPLICA_BYTES } from '../../../lib/data/crdts/state/replicas.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
-import { bootstrapOf } from '../../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../../lib/node/0-base/options/options.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { QueueOp, Queues } from '../../../lib/data/queues/operations.ts';

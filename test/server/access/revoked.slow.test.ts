@@ -5,7 +5,7 @@ import { request, type IncomingMessage } from 'node:http';
 import { writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import type { Backup } from '../../../lib/node/api/backup.ts';
+import type { Backup } from '../../../lib/node/7-repair/files/backup.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin, encodePing } from '../../../protocol/client/client-codec.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import t from '../../support/tap.ts';
-import { processMemory } from '../../../lib/node/shortage/process-memory.ts';
+import { processMemory } from '../../../lib/node/0-base/process-memory/process-memory.ts';
 import {
   readJson,
   toUtf8,

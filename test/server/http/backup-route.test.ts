@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import type { Server } from '../../../lib/server/index.ts';
-import type { Backup } from '../../../lib/node/api/backup.ts';
+import type { Backup } from '../../../lib/node/7-repair/files/backup.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';

@@ -1,7 +1,7 @@
 // How many copies a write needs, and in how many zones, is set over HTTP. Everything that tells about it says the same.
 import t from '../../support/tap.ts';
 import type { Finding } from '../../../lib/util/finding.ts';
-import type { MembersView } from '../../../lib/node/status/status.ts';
+import type { MembersView } from '../../../lib/node/8-api/status/status.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from '../../support/tap.ts';
-import { ApplyBacklog } from '../../../lib/node/loop/apply-backlog.ts';
+import { ApplyBacklog } from '../../../lib/node/3-apply-writes/apply/apply-backlog.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';
 import { run } from '../../bin/support/run-command.ts';
 import { root } from '../../support/root.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Latency } from '../../../lib/node/loop/latency.ts';
+import { Latency } from '../../../lib/node/1-sensors/health/latency.ts';
 import { StatsdLines, StatsdTotals } from '../../../lib/server/metrics/statsd-lines.ts';
 
 const PLAIN = { prefix: 'cordwood', tags: null };

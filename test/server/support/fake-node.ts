@@ -12,10 +12,10 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import type { Sink } from '../../../lib/node/loop/replies.ts';
-import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
-import type { Requests } from '../../../lib/node/api/requests.ts';
-import type { NodeStatus, PeerStatus } from '../../../lib/node/status/status.ts';
+import type { Sink } from '../../../lib/node/0-base/loop/replies.ts';
+import type { LeaderInfo } from '../../../lib/node/5-leadership/leader-watch.ts';
+import type { Requests } from '../../../lib/node/8-api/requests/requests.ts';
+import type { NodeStatus, PeerStatus } from '../../../lib/node/8-api/status/status.ts';
 
 interface Work {
   readonly bytes: Buffer;

@@ -36,7 +36,7 @@ export const pairBugs: readonly PairBug[] = [
     name: 'a value that was popped for a caller who has left is refused by a full memory',
     seenIn: 'here',
     change: [
-      ['node/requests/write-check', 'GIVE_BACK.equals(prefix)', 'false'],
+      ['node/4-serve-requests/writes/write-check', 'GIVE_BACK.equals(prefix)', 'false'],
       ['operations/while-connected', '!isRetryable(error)', 'true'],
     ],
     file: 'data/stacks/stacks.workload',

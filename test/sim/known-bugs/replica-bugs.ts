@@ -9,7 +9,7 @@ function on(platform: string, ...events: string[]): Pick<Bug, 'seenIn' | 'within
 export const replicaBugs: readonly Bug[] = [
   {
     name: 'the directory of a replica follows from its position in the list',
-    file: 'node/replicas/slot-choice',
+    file: 'node/optional/replicas/slot-choice',
     change: [
       [
         '!state.isHeld && (isDesperate',
@@ -21,28 +21,28 @@ export const replicaBugs: readonly Bug[] = [
   },
   {
     name: 'a replica chooses its slot once',
-    file: 'node/replicas/start-replica',
+    file: 'node/optional/replicas/start-replica',
     change: [['await this.#finder.better(claim, untried, isDesperate)', 'null']],
     foundBy: 2,
     ...on('Deployment', 'new processes start before the old ones stop'),
   },
   {
     name: 'one damaged directory keeps every replica on the volume from starting',
-    file: 'node/replicas/volume',
+    file: 'node/optional/replicas/volume',
     change: [['const isCurrent =', 'if (unreadable !== null) throw unreadable; const isCurrent =']],
     foundBy: 4,
     ...on('PM2 with voters', 'a file is damaged'),
   },
   {
     name: 'an empty replica keeps the address of one with data',
-    file: 'node/replicas/slot-finder',
+    file: 'node/optional/replicas/slot-finder',
     change: [['if (!this.#isContested)', 'if (!this.#isContested || identity !== null)']],
     foundBy: 3,
     ...on('a person with terminals', 'a directory is wiped, and its replica starts first'),
   },
   {
     name: 'members are looked for only at the addresses in the configuration',
-    file: 'node/replicas/locator',
+    file: 'node/optional/replicas/locator',
     change: [['this.#found.get(member.id)?.address ?? ', '']],
     ...on(
       'Deployment',
@@ -52,50 +52,50 @@ export const replicaBugs: readonly Bug[] = [
   },
   {
     name: 'a directory refuses a longer list',
-    file: 'node/replicas/start-replica',
+    file: 'node/optional/replicas/start-replica',
     change: [['id: identity.nodeId, join: true,', 'id: identity.nodeId,']],
     ...on('StatefulSet'),
     options: { platform: 'StatefulSet', voters: 1, events: ['two more voters'] },
   },
   {
     name: 'learners wait forever beside the directories of the voters',
-    file: 'node/replicas/autopilot',
+    file: 'node/optional/replicas/autopilot',
     change: [['await this.#slot.isVoterWaiting()', 'false']],
     ...on('Deployment', 'scale up', 'scale up', 'the voters are killed'),
   },
   {
     name: 'voters that close during an election keep their votes',
-    file: 'node/replicas/autopilot',
+    file: 'node/optional/replicas/autopilot',
     change: [['leader === 0 && !canElect(config, isUp)', 'leader === 0']],
     ...on('PM2 with voters', 'scale up', 'scale down'),
   },
   {
     name: 'a replica is ready before it has its vote back',
-    file: 'node/replicas/autopilot',
+    file: 'node/optional/replicas/autopilot',
     change: [['#isSettled = false', '#isSettled = true']],
     ...on('StatefulSet', 'rolling update with new disks'),
   },
   {
     name: 'replicas on a copy of a volume believe its notes',
-    file: 'node/replicas/volume',
+    file: 'node/optional/replicas/volume',
     change: [['sinceMs !== null && writtenMs >= sinceMs ? note : null', 'note']],
     ...on('Deployment', 'a copy runs beside the original'),
   },
   {
     name: 'replicas on a copy of their disks believe its configuration',
-    file: 'node/replicas/locator',
+    file: 'node/optional/replicas/locator',
     change: [['isTrusted ? peerAddress : null', 'peerAddress']],
     ...on('StatefulSet', 'a copy runs beside the original'),
   },
   {
     name: 'a replica announces a link-local address',
-    file: 'node/auto-id/own-address',
+    file: 'node/optional/auto-id/own-address',
     change: [['!LINK_LOCAL.test(one)', 'true']],
     ...on('Deployment'),
   },
   {
     name: 'hosts are told apart by the first label of their names',
-    file: 'node/auto-id/own-address',
+    file: 'node/optional/auto-id/own-address',
     change: [
       ['mayBeSameHost(host, name)', 'labelOf(host) === labelOf(name)'],
       ['new Set(named.map(hostOf)).size === 1', 'named.length > 0'],
@@ -104,13 +104,13 @@ export const replicaBugs: readonly Bug[] = [
   },
   {
     name: 'the last replica never gets the votes of those that were closed',
-    file: 'node/replicas/autopilot',
+    file: 'node/optional/replicas/autopilot',
     change: [['this.#lastReplica.look();', '']],
     ...on('Deployment', 'scale down to one', 'scale down to one'),
   },
   {
     name: 'a replica that was closed raises warnings',
-    file: 'node/replicas/locator',
+    file: 'node/optional/replicas/locator',
     change: [['if (sinceMs === undefined)', 'if (true)']],
     ...on('PM2 with a list', 'scale up', 'scale down'),
   },

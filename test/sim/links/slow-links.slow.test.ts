@@ -1,7 +1,7 @@
 // @shares-process
 // What the checks of links must not take for a dead link, and where another leader would not help.
 import t from '../../support/tap.ts';
-import { LinkChecks } from '../../../lib/node/links/link-checks.ts';
+import { LinkChecks } from '../../../lib/node/3-apply-writes/links/link-checks.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { LinkRun } from './link-run.ts';
 import { WRONG_MTU } from './outages.ts';

@@ -5,7 +5,7 @@ import t from '../../support/tap.ts';
 import type { RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
 import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
 import { BLOCK_HEADER_BYTES } from '../../../lib/log/segments/segment-format.ts';
-import { combineLogs, planRecovery } from '../../../lib/node/members/recovery-plan.ts';
+import { combineLogs, planRecovery } from '../../../lib/node/4-serve-requests/members/recovery-plan.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import {

@@ -4,7 +4,7 @@ import t from '../../support/tap.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
-import { planRecovery } from '../../../lib/node/members/recovery-plan.ts';
+import { planRecovery } from '../../../lib/node/4-serve-requests/members/recovery-plan.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { ShopCluster } from './mishap-run.ts';
 import { Mishap } from './mishap.ts';

@@ -17,8 +17,8 @@ export interface Subject {
 export const SUBJECTS: Readonly<Record<string, Subject>> = {
   core: { sources: ['lib/core'], tests: ['test/core'], survivors: coreSurvivors },
   holds: {
-    sources: ['lib/node/holds', 'lib/node/answers/answers-hold.ts'],
-    tests: ['test/node/holds/holds.test.ts', 'test/node/answers/answers-hold.test.ts'],
+    sources: ['lib/node/0-base/holds', 'lib/node/3-apply-writes/answers/answers-hold.ts'],
+    tests: ['test/node/0-base/holds/holds.test.ts', 'test/node/3-apply-writes/answers/answers-hold.test.ts'],
     survivors: {},
   },
   admission: {
@@ -30,8 +30,8 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
       'write-check',
       'refuse-writes',
       'held-writes',
-    ].map((name) => `lib/node/requests/${name}.ts`),
-    tests: ['test/node/requests/admission.test.ts'],
+    ].map((name) => `lib/node/4-serve-requests/writes/${name}.ts`),
+    tests: ['test/node/4-serve-requests/writes/admission.test.ts'],
     survivors: admissionSurvivors,
   },
   recovery: {

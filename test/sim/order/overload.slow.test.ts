@@ -1,7 +1,7 @@
 // @shares-process
 // A refused command makes its successors enter the log in vain, which must not feed the overload that caused the refusal.
 import t from '../../support/tap.ts';
-import { Replies } from '../../../lib/node/loop/replies.ts';
+import { Replies } from '../../../lib/node/0-base/loop/replies.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Client, JobQueue } from '../../../lib/index.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { skipsLostValues } from '../../../lib/machine/sessions/refusals.ts';
-import { describePlace } from '../../../lib/node/repair/stores.ts';
+import { describePlace } from '../../../lib/node/7-repair/data/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { crashAndRot } from '../support/damaged-cluster.ts';

@@ -6,7 +6,7 @@ import { describeState } from '../../../lib/machine/sessions/state-snapshot.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../../lib/built-in/services.ts';
 import type { Disk } from '../../../lib/log/disk/disk.ts';
-import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
+import { beginningAt } from '../../../lib/node/optional/backup/restored-log.ts';
 import { streamBeginning, writeBeginning } from '../../../lib/log/directory/new-directory.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';

@@ -2,7 +2,7 @@
 // A node of a user's machine replays its log while it starts, and may meet a bad page before it has any peer.
 import t from '../../support/tap.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
-import { AnswerRecorder } from '../../../lib/node/loop/answer-recorder.ts';
+import { AnswerRecorder } from '../../../lib/node/0-base/opened/answer-recorder.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster, keepPageFiles } from '../support/damaged-cluster.ts';
 

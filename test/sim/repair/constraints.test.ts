@@ -1,10 +1,10 @@
 // @shares-process
 // What page repair reports through `RepairConstraints`. The tests in test/node show that each user obeys it.
 import t, { type Test } from '../../support/tap.ts';
-import { Holds } from '../../../lib/node/holds/holds.ts';
-import type { RepairConstraints } from '../../../lib/node/holds/repair-constraints.ts';
-import { PageFetch } from '../../../lib/node/repair/pages/page-fetch.ts';
-import { UnchangedSlabs } from '../../../lib/node/repair/pages/unchanged-slabs.ts';
+import { Holds } from '../../../lib/node/0-base/holds/holds.ts';
+import type { RepairConstraints } from '../../../lib/node/0-base/holds/repair-constraints.ts';
+import { PageFetch } from '../../../lib/node/7-repair/data/pages/page-fetch.ts';
+import { UnchangedSlabs } from '../../../lib/node/7-repair/data/pages/unchanged-slabs.ts';
 import { codeOf, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { rotValue } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';

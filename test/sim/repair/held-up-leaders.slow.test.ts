@@ -1,8 +1,8 @@
 // @shares-process
 // All nodes are under repair at once, and have come to different entries.
 import t from '../../support/tap.ts';
-import { HandOver } from '../../../lib/node/members/hand-over.ts';
-import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
+import { HandOver } from '../../../lib/node/5-leadership/hand-over.ts';
+import { Snapshots } from '../../../lib/node/3-apply-writes/snapshots/snapshots.ts';
 import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
 import { isValueOf, rot } from '../support/rot.ts';
 

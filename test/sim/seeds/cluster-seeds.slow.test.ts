@@ -1,6 +1,6 @@
 // These are in one file because a process needs five seconds until V8 has optimised the simulator.
 import t from '../../support/tap.ts';
-import { Batcher } from '../../../lib/node/loop/batcher.ts';
+import { Batcher } from '../../../lib/node/2-batch-writes/batcher.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import { stackChaos } from '../support/stack-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';

@@ -6,7 +6,7 @@ import { SNAPSHOT_DIRECTORY } from '../../../lib/log/directory-layout.ts';
 import { copiesPathOf, CopyIndex } from '../../../lib/log/pages/inner-copies.ts';
 import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
 import { snapshotsIn } from '../../../lib/log/snapshots/snapshot-files.ts';
-import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
+import { type Store, storesOf } from '../../../lib/node/7-repair/data/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 

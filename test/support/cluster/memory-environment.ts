@@ -1,6 +1,6 @@
 import { randomFillSync, randomUUID } from 'node:crypto';
 import { parseAddress } from '../../../protocol/address.ts';
-import { announcedFeatures } from '../../../lib/node/members/activation.ts';
+import { announcedFeatures } from '../../../lib/node/4-serve-requests/members/activation.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { LogEvents, LogSizes } from '../../../lib/log/log-store.ts';

@@ -1,6 +1,6 @@
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
-import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import type { NodeOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 import type { Ending } from '../ending.ts';
 import { NodeCluster } from './node-cluster.ts';

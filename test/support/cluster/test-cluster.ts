@@ -4,7 +4,7 @@ import path from 'node:path';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/built-in/client.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
-import type { NodeStatus } from '../../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../../lib/node/8-api/status/status.ts';
 import { Links, PeerGate } from './link-proxy.ts';
 import { freePorts } from '../free-ports.ts';
 import { TestNode } from './test-node.ts';

@@ -4,7 +4,7 @@ import { type ClientRequest, get } from 'node:http';
 import path from 'node:path';
 import { NodeProcess } from '../../../bench/support/node-process.ts';
 import { PROGRAM } from '../run-program.ts';
-import type { NodeStatus } from '../../../lib/node/status/status.ts';
+import type { NodeStatus } from '../../../lib/node/8-api/status/status.ts';
 import { withDefaults } from '../with-defaults.ts';
 
 /** Tests rely on the answer of a node that runs, and on a busy computer it may take seconds. */

@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import type { Status } from '../../../../protocol/constants.ts';
-import { type Recipient, recipientOf, type Replies, type Sink } from '../../../node/loop/replies.ts';
+import { type Recipient, recipientOf, type Replies, type Sink } from '../../../node/0-base/loop/replies.ts';
 
 interface Stretch {
   readonly recipient: Recipient;

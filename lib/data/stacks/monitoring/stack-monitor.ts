@@ -1,7 +1,11 @@
 import type { Index } from '../../../core/types.ts';
 import { endsOf } from '../../../machine/router.ts';
 import type { QueriedPart } from '../../../machine/shared/ask-part.ts';
-import type { NodeService, ServiceDefinition, ServiceDeps } from '../../../node/services/node-service.ts';
+import type {
+  NodeService,
+  ServiceDefinition,
+  ServiceDeps,
+} from '../../../node/4-serve-requests/services/node-service.ts';
 import type { Finding } from '../../../util/finding.ts';
 import { isReplicaCurrent } from '../../../work-health/current-replica.ts';
 import { STACK_DIRECTORY, type StackDirectory } from '../state/stack-directory.ts';

@@ -52,7 +52,7 @@ import { dueMs, tick } from './upkeep.ts';
 import * as workerCommands from './worker-commands.ts';
 import type { QueueReport } from '../../../../protocol/client/work-list.ts';
 import type { WorkContext } from '../../../machine/work-context.ts';
-import { SERVICE, type ServiceDefinition } from '../../../node/services/node-service.ts';
+import { SERVICE, type ServiceDefinition } from '../../../node/4-serve-requests/services/node-service.ts';
 import { workHealth } from '../../../work-health/work-monitor.ts';
 import { QueueReports } from './queue-reports.ts';
 import { withFactory } from '../../../machine/factories.ts';

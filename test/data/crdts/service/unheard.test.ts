@@ -2,7 +2,7 @@
 import t from '../../../support/tap.ts';
 import { CrdtRequests, type CrdtRequestsDeps } from '../../../../lib/data/crdts/service/crdt-requests.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
-import { bootstrapOf } from '../../../../lib/node/options/options.ts';
+import { bootstrapOf } from '../../../../lib/node/0-base/options/options.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import { MergedOp } from '../../../../lib/data/crdts/operations.ts';
 import { MergedCaller } from './support/merged-caller.ts';

@@ -2,7 +2,7 @@
 // What the metrics and findings say about stacks and their workers, in a simulated cluster.
 import t from '../../../support/tap.ts';
 import type { Client } from '../../../../lib/built-in/client.ts';
-import { FindingTracker } from '../../../../lib/node/status/finding-tracker.ts';
+import { FindingTracker } from '../../../../lib/node/8-api/status/finding-tracker.ts';
 import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
 import { expectWarnings } from '../../../support/expect-warnings.ts';
 import { figures, hang, monitorOf, seriesOf, stackTroubles, WORKER_ID } from '../support/monitored.ts';

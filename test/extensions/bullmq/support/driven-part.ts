@@ -2,8 +2,8 @@ import type { InputsOf } from '../../../../lib/extensions/bullmq/client/bull-con
 import { BullPart } from '../../../../lib/extensions/bullmq/public.ts';
 import type { Commands, Queries } from '../../../../lib/extensions/bullmq/state/bull-part.ts';
 import { BULL_OP, type NewJob, type Placement } from '../../../../lib/extensions/bullmq/state/calls.ts';
-import { judge, type Shortage } from '../../../../lib/node/shortage/policy.ts';
-import { Reserve } from '../../../../lib/node/shortage/reserve.ts';
+import { judge, type Shortage } from '../../../../lib/node/4-serve-requests/shortage/policy.ts';
+import { Reserve } from '../../../../lib/node/4-serve-requests/shortage/reserve.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 

@@ -2,9 +2,9 @@ import { Random } from '../../../../lib/core/random.ts';
 import { majority } from '../../../../lib/core/quorum.ts';
 import type { Config, NodeId } from '../../../../lib/core/types.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
-import { type ListedNode, nextStep } from '../../../../lib/node/auto-id/next-step.ts';
-import type { ReplicaSlot } from '../../../../lib/node/options/node-options.ts';
-import { nobody } from '../../../../lib/node/options/options.ts';
+import { type ListedNode, nextStep } from '../../../../lib/node/optional/auto-id/next-step.ts';
+import type { ReplicaSlot } from '../../../../lib/node/0-base/options/node-options.ts';
+import { nobody } from '../../../../lib/node/0-base/options/options.ts';
 import { memberOf } from '../../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
@@ -215,7 +215,7 @@ export class AutopilotRun {
       if (this.#lost.has(id) || config.voters.length === 0) this.#configs.delete(id);
   }
 
-  /** What an empty replica does, as in lib/node/replicas/start-replica.ts. */
+  /** What an empty replica does, as in lib/node/optional/replicas/start-replica.ts. */
   #search(slot: Slot): void {
     const index = this.#slots.indexOf(slot);
     const later = this.#slots.slice(this.#voters).filter(({ node }) => this.#isShared && node !== null);

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../../lib/core/types.ts';
-import type { OwnHost } from '../../../../lib/node/auto-id/own-address.ts';
+import type { OwnHost } from '../../../../lib/node/optional/auto-id/own-address.ts';
 import { SimNetwork } from '../../../../lib/testing/cluster/sim-network.ts';
 import { SimTransport, type SimTransportDeps } from '../../../../lib/testing/cluster/sim-transport.ts';
 import type { Simulation } from '../../../../lib/testing/cluster/simulation.ts';

@@ -1,5 +1,5 @@
 import type { Identity } from '../../../../lib/log/directory/identity.ts';
-import type { SlotLock, VolumeFiles } from '../../../../lib/node/replicas/volume-files.ts';
+import type { SlotLock, VolumeFiles } from '../../../../lib/node/optional/replicas/volume-files.ts';
 import { SimStorage } from '../../../../lib/testing/cluster/sim-storage.ts';
 import type { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';

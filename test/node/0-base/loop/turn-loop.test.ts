@@ -1,0 +1,67 @@
+// @shares-process
+import t from '../../../support/tap.ts';
+import { TurnLoop } from '../../../../lib/node/0-base/loop/turn-loop.ts';
+import { ManualRuntime, settle } from '../../support/snapshot-rig.ts';
+
+function rig() {
+  const said: string[] = [];
+  const core = { clock: () => said.push('clock') };
+  const log = { poll: () => said.push('poll') };
+  const loop = new TurnLoop({
+    core,
+    log,
+    runtime: new ManualRuntime(),
+    failed: (error) => said.push(error.message),
+  });
+  return { loop, said };
+}
+
+t.test('events before a turn share it, and the log is read first', async (t) => {
+  const { loop, said } = rig();
+  loop.open({ run: () => said.push('turn'), cancel: () => undefined });
+  loop.wake();
+  loop.wake();
+  t.ok(loop.due);
+  await settle();
+  t.strictSame(said, ['clock', 'poll', 'turn']);
+  t.notOk(loop.due);
+  t.equal(loop.turns, 1);
+  loop.wake();
+  await settle();
+  t.equal(loop.turns, 2);
+});
+
+t.test('a turn is for reads only if no other event shares it', async (t) => {
+  const { loop } = rig();
+  const turns: boolean[] = [];
+  loop.open({ run: (isForReads) => turns.push(isForReads), cancel: () => undefined });
+  for (const events of [['wakeForReads', 'wake'], ['wake', 'wakeForReads'], ['wakeForReads']] as const) {
+    for (const event of events) loop[event]();
+    await settle();
+  }
+  loop.turnNow();
+  t.strictSame(turns, [false, false, true, false]);
+});
+
+t.test('an error in a turn is reported, and not thrown into the event loop', async (t) => {
+  const { loop, said } = rig();
+  const run = (): void => {
+    throw new Error('the turn failed');
+  };
+  loop.open({ run, cancel: () => undefined });
+  loop.wake();
+  await settle();
+  t.equal(said.at(-1), 'the turn failed');
+});
+
+t.test('a stopped loop has no further turn, not even one that was due', async (t) => {
+  const { loop, said } = rig();
+  loop.open({ run: () => said.push('turn'), cancel: () => said.push('cancel') });
+  loop.wake();
+  loop.stop();
+  loop.wake();
+  await settle();
+  loop.pollLog();
+  t.strictSame(said, ['clock', 'cancel']);
+  t.ok(loop.stopped);
+});
