@@ -13,7 +13,10 @@ function successorKey(store: Store, queue: QueueRecord, deduplicationId: string)
   return `${queue.name}\0${store.slotOf(store.checked(deduplicationId))}`;
 }
 
-/** Returns the id of the job that stands for the new one; null if the new one is to be added, and has the id now. */
+/**
+ * Returns the job ID of the existing job that `given` duplicates. Returns null if the caller must add `given`, to which the
+ * deduplication ID then belongs.
+ */
 export function deduplicate(store: Store, queue: QueueRecord, id: string, given: NewJob): string | null {
   const [, name, data, options, timestamp, placement] = given;
   const how = placement!.deduplication!;

@@ -32,8 +32,9 @@ export interface FileWatchDeps extends Pick<
  */
 export class FileWatch {
   readonly #deps: FileWatchDeps;
-  /** What the last check has found, and the facts with which it began. */
+  /** The files that the last check has found missing or damaged, and has not rewritten. */
   #gone: readonly LogDamage[] = [];
+  /** The term, last log index and newest snapshot when the last check began. A change makes the next check due sooner. */
   #checked = { term: -1, index: -1, snapshot: null as StoredSnapshot | null };
   /** The findings for which a snapshot has been requested. */
   #reported = new Set<string>();

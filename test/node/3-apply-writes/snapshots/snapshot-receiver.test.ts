@@ -36,7 +36,7 @@ async function digestOf(content: Uint8Array): Promise<string> {
   return (await writer.commit()).digest;
 }
 
-/** A follower's receiver; what it was sent has installed so many snapshots, and it says so and so. */
+/** Returns a follower's receiver. `begin` and `chunk` resolve to its latest ack, and `installed` counts the installed snapshots. */
 function receiving() {
   const acks: SnapshotAck[] = [];
   const lane = { bytes: 0 };

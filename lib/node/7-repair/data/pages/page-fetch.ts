@@ -15,15 +15,13 @@ import { isPartOf, refillValue, wholeBytesFor } from './value-parts.ts';
 import type { Applier } from '../../../3-apply-writes/apply/applier.ts';
 import type { Snapshots } from '../../../3-apply-writes/snapshots/snapshots.ts';
 
-// All times here are counted in election timeouts.
-
-/** A read error counts as damage once it has lasted this long. Until then it may be transient. */
-const PASSING = 2;
+/** A read error counts as damage once it has lasted this many election timeouts. Until then it may be transient. */
+const TRANSIENT_ERROR_TIMEOUTS = 2;
 /**
- * How long a page waits for a silent member before it is given up, and the interval at which it is requested
- * afterwards.
+ * The longest wait for a silent member or a failing read before a page is given up, in election timeouts. Afterwards, the page
+ * is requested and read again at this interval.
  */
-const PATIENCE = 10;
+const GIVE_UP_TIMEOUTS = 10;
 /** The most pages that are read again in one turn. */
 const REREADS = 32;
 /** The limit for fetched content that stays in memory until a snapshot contains it. */
@@ -139,7 +137,7 @@ export class PageFetch {
   }
 
   isSettled(page: BadPage): boolean {
-    return page.isCorrupt || this.#ageOf(page) >= PASSING;
+    return page.isCorrupt || this.#ageOf(page) >= TRANSIENT_ERROR_TIMEOUTS;
   }
 
   /**
@@ -148,7 +146,7 @@ export class PageFetch {
    */
   isLackedBy(page: BadPage, peers: readonly NodeId[] = this.#queries.peers): boolean {
     const denials = this.#jobs.get(page)?.denials;
-    const isLasting = page.missing !== null && (page.isCorrupt || this.#ageOf(page) >= PATIENCE);
+    const isLasting = page.missing !== null && (page.isCorrupt || this.#ageOf(page) >= GIVE_UP_TIMEOUTS);
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
   }
 
@@ -261,7 +259,7 @@ export class PageFetch {
       for (const job of this.#batch.filter(({ page }) => page !== frozen && bad.has(page)))
         if (job.isComplete) this.#refill(job, frozen);
         // An inner page may have thousands of lost values below it, which are skipped one by one.
-        else if (job.isWanting && job.stub !== null && this.#ageOf(job.page) >= PATIENCE)
+        else if (job.isWanting && job.stub !== null && this.#ageOf(job.page) >= GIVE_UP_TIMEOUTS)
           this.#judge(job, now, last !== null);
       this.#batch = this.#batch.filter(
         (job) => job.isWanting && bad.has(job.page) && job.asked.size < peers.length,
@@ -331,7 +329,7 @@ export class PageFetch {
     due.sort((a, b) => Number(awaitsDescriptor(b.page)) - Number(awaitsDescriptor(a.page)));
     for (const job of due.slice(0, REREADS)) {
       // A disk may take seconds to give up on a bad sector.
-      const timeouts = this.#ageOf(job.page) < PATIENCE ? 1 : PATIENCE;
+      const timeouts = this.#ageOf(job.page) < GIVE_UP_TIMEOUTS ? 1 : GIVE_UP_TIMEOUTS;
       job.rereadMs =
         now + (this.isSettled(job.page) ? timeouts * options.electionTimeoutMs : options.heartbeatMs);
       if (!state.pager.reread(job.page)) return;
@@ -508,7 +506,7 @@ export class PageFetch {
     const isDue = ({ awaited, page, roundMs }: PageJob): boolean =>
       roundMs === Infinity &&
       this.#deps.state.pager.bad.has(page) &&
-      ((page.isCorrupt && awaited.length === 0) || this.#ageOf(page) >= PASSING);
+      ((page.isCorrupt && awaited.length === 0) || this.#ageOf(page) >= TRANSIENT_ERROR_TIMEOUTS);
     for (const job of jobs) if (!job.isHidden && isDue(job)) this.#judge(job, now, isHeldUp);
     // Hidden pages share the outcome of the others.
     const all = this.#current();
@@ -545,10 +543,10 @@ export class PageFetch {
     }
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
     // While an entry waits for the page, all clients wait too, so silent peers get less time.
-    const patienceMs = (isHeldUp ? PASSING : PATIENCE) * options.electionTimeoutMs;
+    const patienceMs = (isHeldUp ? TRANSIENT_ERROR_TIMEOUTS : GIVE_UP_TIMEOUTS) * options.electionTimeoutMs;
     const isExpected = (peer: NodeId): boolean => liveness.downMs(peer) < patienceMs;
-    const mayWait = silent.some(isExpected) && this.#ageOf(page) < PATIENCE;
-    job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
+    const mayWait = silent.some(isExpected) && this.#ageOf(page) < GIVE_UP_TIMEOUTS;
+    job.roundMs = now + (mayWait ? options.heartbeatMs : GIVE_UP_TIMEOUTS * options.electionTimeoutMs);
     if (!page.file.isRestored) this.needsRewind = true;
     else if (!mayWait) this.#giveUp(job, silent, now);
   }
@@ -569,7 +567,7 @@ export class PageFetch {
     // A missing, empty or truncated file may reappear, however long that takes.
     if (!isCorrupt && absence !== 'given up') return false;
     // The peers may be about to repair that value.
-    if (this.#ageOf(job.page) < PATIENCE) job.roundMs = now + options.electionTimeoutMs;
+    if (this.#ageOf(job.page) < GIVE_UP_TIMEOUTS) job.roundMs = now + options.electionTimeoutMs;
     else job.skipValue();
     return true;
   }
@@ -581,8 +579,8 @@ export class PageFetch {
     const { electionTimeoutMs } = this.#deps.options;
     // A client that is told that a value is lost will overwrite it, so a fault that may be transient is not
     // reported as a loss.
-    const mayPass = !page.isCorrupt && this.#ageOf(page) < PATIENCE;
-    if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
+    const mayPass = !page.isCorrupt && this.#ageOf(page) < GIVE_UP_TIMEOUTS;
+    if (mayPass) job.roundMs = now + (GIVE_UP_TIMEOUTS - this.#ageOf(page)) * electionTimeoutMs + 1;
     const awaitsTransfer = isHidden ? this.needsTransfer : job.wasTold('unable');
     // The peers may have all other keys of the page, so clients must be sent to the peers instead of failing
     // here.
