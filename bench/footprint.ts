@@ -64,12 +64,12 @@ if (seconds > 0) {
   const [entries] = run(`${starting(own)}
     const { setTimeout: sleep } = await import('node:timers/promises');
     const [{ default: bullmq }, { Server }] = [${loadPackage('bullmq')}, ${loadPackage('socket.io')}];
-    bullmq.setDefaultBackendFactory((${load(own, 'lib/built-in/bullmq.js')}).createCordwoodBackend);
+    bullmq.setDefaultBackendFactory((${load(own, 'lib/bullmq.js')}).createCordwoodBackend);
     for (let i = 0; i < 18; i++) new bullmq.Worker('q' + i, async () => {}, { connection: client });
     new bullmq.QueueEvents('q0', { connection: client });
     client.queue('own').work(() => {});
     client.workflow('flow', async () => {}).work();
-    for (let i = 0; i < 3; i++) new Server({ adapter: (${load(own, 'lib/extensions/adapters/socket-io.js')}).createAdapter(client) });
+    for (let i = 0; i < 3; i++) new Server({ adapter: (${load(own, 'lib/socket-io.js')}).createAdapter(client) });
     await sleep(${Math.min(seconds, 15) * 1000});
     const before = node.status().commitIndex;
     await sleep(${seconds * 1000});

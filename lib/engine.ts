@@ -10,7 +10,7 @@ export type { ReplicaOptions } from './node/optional/replicas/replica-options.ts
 export type * from './node/index.ts';
 export type { CertificateOptions } from './transport/certificates/certificate-store.ts';
 export { systemRuntime } from './util/runtime.ts';
-export { VERSION } from './version.ts';
+export { VERSION } from './util/version.ts';
 
 export {
   collection,

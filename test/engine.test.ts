@@ -32,7 +32,7 @@ t.test('cordwood/engine loads no data type and no server', async (t) => {
 });
 
 t.test('cordwood/client loads no state of a data type, and no node', async (t) => {
-  const files = loadedBy('lib/client/index.ts');
+  const files = loadedBy('lib/client.ts');
   t.strictSame(
     files.filter((file) =>
       /^lib\/(node\/9-turns|log\/engine|server|(data|extensions)\/\w+\/(state\/.*-part|service))/.test(file),

@@ -53,8 +53,11 @@ t.test('every entry point has its source', async (t) => {
   );
   t.ok(targets.length >= 10);
   for (const target of [...targets, ...Object.values(manifest.bin)]) {
-    t.match(target, /^\.\/dist\/(lib|protocol|bin)\/.*\.(js|d\.ts)$/);
-    const source = target.replace('./dist/', '').replace(/\.(d\.ts|js)$/, '.ts');
+    t.match(target, /^\.\/dist\/(lib|bin)\/[\w-]+(\/index)?\.(js|d\.ts)$/);
+    const source = target
+      .replace('./dist/', '')
+      .replace(/\.(d\.ts|js)$/, '.ts')
+      .replace(/(?<!lib)\/index/, '');
     t.ok(existsSync(path.join(root, source)), `${target} is built from ${source}`);
     const published = manifest.files.some((name) => `${target}/`.startsWith(`./${name}/`));
     t.ok(published, `${target} is published`);

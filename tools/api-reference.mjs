@@ -16,7 +16,7 @@ const entryPoints = new Map(
   Object.entries(JSON.parse(readFileSync(at('package.json'), 'utf8')).exports)
     .filter(([, target]) => typeof target !== 'string')
     .map(([name, target]) => [
-      path.resolve(at(target.default.replace('./dist/', '').replace(/\.js$/, '.ts'))),
+      path.resolve(at(target.types.replace('./dist/', '').replace(/\.d\.ts$/, '.ts'))),
       `cordwood${name.slice(1)}`,
     ]),
 );

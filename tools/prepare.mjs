@@ -15,7 +15,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { bundleLibrary, writeRequireEntries } from './bundle-library.mjs';
+import { bundleLibrary, writeEntries } from './bundle-library.mjs';
 import { canBundle, embedPrograms } from './bundle.mjs';
 
 const at = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
@@ -69,7 +69,7 @@ function pruneDeclarations(directory) {
 
 /** An install without development dependencies has no bundler. The compiled files work as well, but load more slowly. */
 async function bundleAll(directory) {
-  writeRequireEntries(directory);
+  writeEntries(directory);
   if (!canBundle) return;
   await embedPrograms(directory);
   await bundleLibrary(directory);

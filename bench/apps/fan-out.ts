@@ -3,7 +3,7 @@ import { get, type IncomingMessage } from 'node:http';
 import path from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { Redis } from 'ioredis';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { NO_REDIS, startSyncedRedis } from '../peers/stores/redis-server.ts';
 import { Cluster } from '../support/cluster.ts';
 import type { SteadyState } from '../support/method/steady-state.ts';

@@ -1,7 +1,7 @@
 /** A program that embeds a node with the machine `items`. It takes the options of `cordwood start` that `Subject` gives. */
 import { parseArgs } from 'node:util';
 import { RaftNode } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { items } from './items.ts';
 
 const text = { type: 'string', default: '' } as const;

@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { Arguments } from '../support/arguments.ts';
 import { Cluster } from '../support/cluster.ts';
 import { COSTLY_REQUESTS, CostlyCaller } from '../support/load/costly-requests.ts';

@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { COMMAND } from './cluster.ts';
 
 /** What a benchmark needs of a built checkout. */

@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Client, CordwoodError } from '../../lib/client/index.ts';
+import { Client, CordwoodError } from '../../lib/client.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
 import { freePorts } from '../../bin/bench/free-ports.ts';

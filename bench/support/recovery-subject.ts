@@ -1,6 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import type { Absent } from '../peers/contestant.ts';
 import { etcdLoadAbsent, fillEtcd } from '../peers/stores/etcd.ts';
 import { EtcdCluster } from '../peers/stores/etcd-cluster.ts';

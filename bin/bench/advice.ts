@@ -1,4 +1,4 @@
-import type { Client } from '../../lib/client/index.ts';
+import type { Client } from '../../lib/client.ts';
 import { counted } from '../../lib/util/text.ts';
 import { isLoopback, parseAddress } from '../../protocol/address.ts';
 import type { LoadPlan } from './measure-load.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { loadGrpc } from '../../lib/extensions/dapr/grpc.ts';
 import { type DaprServer, serveDapr } from '../../lib/extensions/dapr/serve-dapr.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

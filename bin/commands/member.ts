@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../lib/client/index.ts';
+import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../lib/client.ts';
 import type { ChangeResult } from '../../lib/node/4-serve-requests/members/membership-change.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';

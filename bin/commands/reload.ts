@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { ReloadOutcome } from '../../lib/server/index.ts';
+import type { ReloadOutcome } from '../../lib/server.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { isNamed } from '../../lib/command-line/addresses.ts';

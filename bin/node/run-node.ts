@@ -9,7 +9,7 @@ import { isDirectoryRefusal } from '../../lib/node/8-api/status/cluster-list.ts'
 import { dedicateProcess, processMemory } from '../../lib/node/0-base/process-memory/process-memory.ts';
 import { throwIfAborted } from '../../lib/util/runtime.ts';
 import { shellCommand } from '../../lib/util/text.ts';
-import type { Server, ServerOptions } from '../../lib/server/index.ts';
+import type { Server, ServerOptions } from '../../lib/server.ts';
 import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
 import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';

@@ -10,7 +10,7 @@ import {
   type PeerIntroduction,
   type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
-import { VERSION } from '../version.ts';
+import { VERSION } from '../util/version.ts';
 import type { PeerIdentity } from './transport.ts';
 import type { TransportContext, TransportLimits } from './transport-options.ts';
 

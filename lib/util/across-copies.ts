@@ -1,4 +1,4 @@
-import { VERSION } from '../version.ts';
+import { VERSION } from './version.ts';
 
 /**
  * Makes `instanceof type` accept objects from every copy of this version of the package. The command is bundled, so the module

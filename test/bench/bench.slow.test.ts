@@ -8,7 +8,7 @@ import type { Point } from '../../bench/support/load/measure.ts';
 import { medians } from '../../bench/support/report/medians.ts';
 import { NumberSet, ValueMaker } from '../../bench/support/load/values.ts';
 import { verifyStacks } from '../../bench/support/load/verify.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import fc from '../support/fast-check.ts';
 import { run } from '../support/run-program.ts';
 import { FakeNode } from '../server/support/fake-node.ts';

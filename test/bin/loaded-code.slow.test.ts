@@ -5,7 +5,7 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { distDirectory } from '../support/built.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { start } from '../support/run-program.ts';

@@ -7,7 +7,7 @@ import { converse } from '../../bin/nc/converse.ts';
 import { complete, endsWithStackName, helpOn } from '../../bin/nc/line-help.ts';
 import { Client, defineMachine } from '../../lib/index.ts';
 import { shellWords } from '../../lib/operations/shell-words.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import t, { type Test } from '../support/tap.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -7,7 +7,7 @@ import { converse } from '../../bin/nc/converse.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { Client } from '../../lib/index.ts';
 import type { Syntax } from '../../lib/operations/words.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
 import { Random } from '../support/random.ts';

@@ -1,6 +1,6 @@
 import t from '../support/tap.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { CommandHost, run } from './support/run-command.ts';
 

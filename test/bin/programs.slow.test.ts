@@ -2,8 +2,8 @@
 import path from 'node:path';
 import { chmodSync } from 'node:fs';
 import t from '../support/tap.ts';
-import { startServer } from '../../lib/server/index.ts';
-import { startTestNode } from '../../lib/testing/index.ts';
+import { startServer } from '../../lib/server.ts';
+import { startTestNode } from '../../lib/testing.ts';
 import { cordwood } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 

@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { readFileSync } from 'node:fs';
 import t from '../support/tap.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { nodeCertificate, writeCertificates } from '../transport/certificates/support/certificate-files.ts';

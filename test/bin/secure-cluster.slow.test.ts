@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createServer } from 'node:tls';
 import t from '../support/tap.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { createAuthority, issueCertificate } from '../../lib/transport/certificates/issue-certificate.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t, { type Test } from '../support/tap.ts';
-import { Client, Status } from '../../lib/client/index.ts';
+import { Client, Status } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { FakeCluster, type FakeNode } from './support/fake-cluster.ts';

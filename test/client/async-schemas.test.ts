@@ -1,7 +1,7 @@
 // Calls through an asynchronous schema keep their place in the order of calls.
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import type { StandardSchema } from '../../lib/util/standard-schema.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';

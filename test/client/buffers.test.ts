@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
 import { defineMachine } from '../../lib/index.ts';
-import { startTestNode } from '../../lib/testing/index.ts';
+import { startTestNode } from '../../lib/testing.ts';
 
 const GIF = Buffer.from('GIF');
 

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { encodeWelcome } from '../../protocol/client/client-codec.ts';
 import { Kind } from '../../protocol/constants.ts';

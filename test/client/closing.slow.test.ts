@@ -2,7 +2,7 @@
 // Closes, aborts and timeouts of commands whose answers are late, or never come.
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { encodeErrorResponse, frameRequestId } from '../../protocol/client/client-codec.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

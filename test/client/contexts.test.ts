@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import t from '../support/tap.ts';
 import { Client, RaftNode } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 
 t.test('a client does not switch back and forth between nodes that disagree on the leader', async (t) => {

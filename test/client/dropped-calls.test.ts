@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { until } from '../support/until.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client, CordwoodError, Status } from '../../lib/client/index.ts';
+import { Client, CordwoodError, Status } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import fc from '../support/fast-check.ts';

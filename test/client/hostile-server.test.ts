@@ -1,5 +1,5 @@
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { beginFrame, encodeError, encodeWelcome, endFrame } from '../../protocol/client/client-codec.ts';
 import { Kind } from '../../protocol/constants.ts';

@@ -3,7 +3,7 @@
 import t from '../support/tap.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { builtInMachine, Client, collection, CommandError } from '../../lib/index.ts';
-import * as declare from '../../lib/operations/index.ts';
+import * as declare from '../../lib/data-type.ts';
 import { startServer } from '../../lib/built-in/server.ts';
 import { runWhole } from '../../lib/operations/run-operation.ts';
 import { ask } from '../server/support/http.ts';

@@ -1,5 +1,5 @@
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);

@@ -1,11 +1,11 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client, CordwoodError } from '../../lib/client/index.ts';
+import { Client, CordwoodError } from '../../lib/client.ts';
 import { combine, type MachinePart } from '../../lib/machine/combined/combine.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import type { ChangeMeta, StateMachine } from '../../lib/machine/state-machine.ts';
-import { CounterPart, QueuePart } from '../../lib/primitives/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { CounterPart, QueuePart } from '../../lib/primitives.ts';
+import { startServer } from '../../lib/server.ts';
 import { runOperation } from '../../lib/operations/run-operation.ts';
 import { Queues } from '../../lib/data/queues/operations.ts';
 import { Stacks } from '../../lib/data/stacks/operations.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t, { type Test } from '../support/tap.ts';
-import { Client, Status } from '../../lib/client/index.ts';
+import { Client, Status } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster, type FakeLink, type Frame } from './support/fake-cluster.ts';
 import { ClockedClient } from './support/fake-requests.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import { getEventListeners } from 'node:events';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 import { ClockedClient } from './support/fake-requests.ts';

@@ -4,7 +4,7 @@ import { AddressBook } from '../../lib/client/link/address-book.ts';
 import type { Call } from '../../lib/client/calls/call.ts';
 import type { ChannelEvents } from '../../lib/client/link/channel.ts';
 import { NodeConnection } from '../../lib/client/link/node-connection.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { LocalChannel } from '../../lib/client/link/local-channel.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { encodeResponse, encodeWelcome } from '../../protocol/client/client-codec.ts';

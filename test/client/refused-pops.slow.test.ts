@@ -1,6 +1,6 @@
 // What a client does while its node refuses a pop as `busy`.
 import t, { type Test } from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { opOf } from '../../lib/bytes/msgpack-in-place.ts';
 import { encodeErrorResponse, frameRequestId } from '../../protocol/client/client-codec.ts';

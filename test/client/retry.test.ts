@@ -1,6 +1,6 @@
 // @shares-process
 import t, { type Test } from '../support/tap.ts';
-import { Client, Status } from '../../lib/client/index.ts';
+import { Client, Status } from '../../lib/client.ts';
 import { TcpChannel } from '../../lib/client/link/tcp-channel.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { PATIENCE_MS } from '../support/until.ts';

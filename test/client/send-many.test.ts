@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
 import { ManyResults } from '../../lib/client/calls/call-batch.ts';
-import { Client, CordwoodError, Status } from '../../lib/client/index.ts';
+import { Client, CordwoodError, Status } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { FakeCluster } from './support/fake-cluster.ts';

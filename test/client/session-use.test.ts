@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client, Status } from '../../lib/client/index.ts';
+import { Client, Status } from '../../lib/client.ts';
 import { MAX_TTL_MS } from '../../lib/client/dispatch/session-keeper.ts';
 import { SESSION_TTLS_MS } from '../../lib/machine/sessions/session.ts';
 import { Kind } from '../../protocol/constants.ts';

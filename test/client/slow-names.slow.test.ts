@@ -4,7 +4,7 @@ import dns from 'node:dns';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { TcpChannel } from '../../lib/client/link/tcp-channel.ts';
 import { authority, nodeCertificate } from '../transport/certificates/support/certificate-files.ts';
 import { FakeCluster } from './support/fake-cluster.ts';

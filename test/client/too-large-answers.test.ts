@@ -1,7 +1,7 @@
 // @shares-process
 // Answers that no node gives, or no follower passes on: asked for again they would come to the same end.
 import t from '../support/tap.ts';
-import { Client, Status } from '../../lib/client/index.ts';
+import { Client, Status } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { FakeCluster } from './support/fake-cluster.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t, { type Test } from '../support/tap.ts';
-import { Client, CordwoodError } from '../../lib/client/index.ts';
+import { Client, CordwoodError } from '../../lib/client.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 
 /** A map with the key nil, which no object can have. */

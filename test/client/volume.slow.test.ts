@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client, Status } from '../../lib/client/index.ts';
+import { Client, Status } from '../../lib/client.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 

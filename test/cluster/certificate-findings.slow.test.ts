@@ -6,7 +6,7 @@ import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { Finding } from '../../lib/util/finding.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
 import type { Logger } from '../../lib/util/logger.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { freePorts } from '../support/free-ports.ts';
 import {
   authority,

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { until } from '../support/until.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { moduleUrl } from '../support/module-path.ts';
@@ -13,7 +13,7 @@ const TTL_MS = 4000;
 /** Takes the lock, and writes with its token for each line that it gets. */
 const HOLDER = `
   import { createInterface } from 'node:readline';
-  import { Client } from ${JSON.stringify(moduleUrl('lib/client/index.ts'))};
+  import { Client } from ${JSON.stringify(moduleUrl('lib/client.ts'))};
   const client = await Client.connect({ addresses: [process.argv[1]] });
   const held = await client.lock('printer').acquire({ ttlMs: ${TTL_MS} });
   console.log('holds ' + held.token);

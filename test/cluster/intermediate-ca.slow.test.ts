@@ -1,7 +1,7 @@
 // A ca.crt that has an intermediate CA but not its root, with which no node can connect to another.
 import t from '../support/tap.ts';
 import { RaftNode } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { CommandHost } from '../bin/support/run-command.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -3,7 +3,7 @@ import { Client } from '../../lib/built-in/client.ts';
 import type { RaftNode } from '../../lib/built-in/node.ts';
 import type { ClientOptions } from '../../lib/client/options.ts';
 import type { NodeStatus } from '../../lib/node/8-api/status/status.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { pause } from '../../lib/util/runtime.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../support/cluster/node-cluster.ts';
 import { steadyClock } from '../support/steady-clock.ts';

@@ -2,7 +2,7 @@
 // The three replicas of a busy app are restarted with SIGTERM one by one, and then stopped together.
 import t from '../support/tap.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { modulePath } from '../support/module-path.ts';
 import { type Running, start } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -6,7 +6,7 @@ import { unknownVariables, variableOf } from '../../bin/node/environment.ts';
 import { startOptions } from '../../bin/node/start-options.ts';
 import { VARIABLES } from '../../lib/command-line/variables.ts';
 import { Client, RaftNode } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { createAuthority } from '../../lib/transport/certificates/issue-certificate.ts';
 import { silent } from '../../lib/util/logger.ts';
 import { CommandHost, PROGRAM, run } from '../bin/support/run-command.ts';

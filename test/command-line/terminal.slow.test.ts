@@ -4,8 +4,8 @@ import { text } from 'node:stream/consumers';
 import t from '../support/tap.ts';
 import { converse } from '../../bin/nc/converse.ts';
 import { visibleText } from '../../lib/command-line/print.ts';
-import { Client } from '../../lib/client/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { Client } from '../../lib/client.ts';
+import { startServer } from '../../lib/server.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { CommandHost } from '../bin/support/run-command.ts';
 

@@ -5,7 +5,7 @@ import t from '../support/tap.ts';
 import { KeptEntry } from '../../lib/data/maps/client/kept-entry.ts';
 import type { PutOptions } from '../../lib/data/maps/client/replicated-map.ts';
 import { CacheWriter } from '../../lib/data/web/cache-writer.ts';
-import { startTestNode } from '../../lib/testing/index.ts';
+import { startTestNode } from '../../lib/testing.ts';
 
 t.test('a renewal that is overtaken by an update does not undo it', async (t) => {
   const { client } = await startTestNode({ after: (close) => t.teardown(close) });

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
-import { VERSION } from '../../lib/version.ts';
+import { VERSION } from '../../lib/util/version.ts';
 import { documents, fences, readDocument } from './support/fences.ts';
 import { ANY_NUMBER, shellCommands } from './support/shell-commands.ts';
 import { root } from '../support/root.ts';

@@ -1,9 +1,9 @@
 // docs/http.md names every request that a node answers.
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { adminRoutes, backupRoute } from '../../lib/server/http/admin-routes.ts';
 import { nodeRoutes } from '../../lib/server/http/node-routes.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { dataRoutes } from '../../lib/server/routes/data-routes.ts';
 import { shownPath } from '../../lib/server/routes/http-routes.ts';
 import { FakeNode } from '../server/support/fake-node.ts';

@@ -12,7 +12,7 @@ import {
   type StateMachine,
   wrapMachine,
 } from '../../lib/index.ts';
-import { MapPart } from '../../lib/primitives/index.ts';
+import { MapPart } from '../../lib/primitives.ts';
 import t, { type Test } from '../support/tap.ts';
 import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';

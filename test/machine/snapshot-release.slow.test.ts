@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { Client, combine, RaftNode, type SnapshotView, wrapMachine } from '../../lib/index.ts';
-import { MapPart } from '../../lib/primitives/index.ts';
+import { MapPart } from '../../lib/primitives.ts';
 import { divertWarnings } from '../../lib/util/warn-once.ts';
 import t, { type Test } from '../support/tap.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -6,7 +6,7 @@ import path from 'node:path';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import type { DiagnosticEvents } from '../../lib/node/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { until } from '../support/until.ts';
 import type { Ending } from '../support/ending.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../support/cluster/node-cluster.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import '../../lib/built-in/client.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { ask } from '../server/support/http.ts';

@@ -7,7 +7,7 @@ import { Stacks } from '../../lib/data/stacks/operations.ts';
 import { OPERATIONS } from '../../lib/built-in/tables.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { converse } from '../../bin/nc/converse.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { requestOf } from '../../lib/operations/operation-request.ts';
 import { runOperation } from '../../lib/operations/run-operation.ts';
 import { type Syntax } from '../../lib/operations/words.ts';

@@ -11,7 +11,7 @@ import {
   definePart,
   type StateMachine,
 } from '../../lib/index.ts';
-import { type ServerOptions, startServer } from '../../lib/server/index.ts';
+import { type ServerOptions, startServer } from '../../lib/server.ts';
 import { run } from '../bin/support/run-command.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { typed } from '../server/resp/support/resp-client.ts';

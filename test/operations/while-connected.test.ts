@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
+import { Client } from '../../lib/client.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 
 const { node, port } = await serveOneNode(t);

@@ -1,8 +1,8 @@
 // @shares-process
 import t from '../support/tap.ts';
 import { Client, defineMachine, RaftNode, StackMachine } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
-import { simulate } from '../../lib/testing/index.ts';
+import { startServer } from '../../lib/server.ts';
+import { simulate } from '../../lib/testing.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 

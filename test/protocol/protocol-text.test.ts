@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import t from '../support/tap.ts';
 
-import * as constants from '../../protocol/index.ts';
+import * as constants from '../../lib/protocol.ts';
 import { Lane, PeerKind, SnapshotStatus } from '../../protocol/constants.ts';
 import { ErrorCodes, errorCodeOfStatus } from '../../protocol/errors.ts';
 import { documents, readDocument } from '../docs/support/fences.ts';

@@ -1,7 +1,7 @@
 import t from '../support/tap.ts';
 import { FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { Client } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import { FrameSplitter } from '../../protocol/frame-splitter.ts';
 import { releaseBuffer, takeBuffer } from '../../protocol/spare-buffers.ts';

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../support/tap.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { run } from '../bin/support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
 import { FakeNode } from './support/fake-node.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { combine, LockPart, QueuePart } from '../../lib/primitives/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { combine, LockPart, QueuePart } from '../../lib/primitives.ts';
+import { startServer } from '../../lib/server.ts';
 import { startOnFiles } from '../support/cluster/one-node.ts';
 
 t.test('a machine of your own has the routes of its parts, and no others', async (t) => {

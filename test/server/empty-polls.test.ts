@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import t from '../support/tap.ts';
 import { builtInMachine, Client } from '../../lib/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import { isPoll } from '../../protocol/client/client-codec.ts';
 import { until } from '../support/until.ts';

@@ -3,8 +3,8 @@
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { Client } from '../../lib/client.ts';
+import { startServer } from '../../lib/server.ts';
 import { pause, until } from '../support/until.ts';
 import { encode, RespClient } from './resp/support/resp-client.ts';
 import { HoldingNode } from './support/holding-node.ts';

@@ -21,7 +21,7 @@ function loadedWith(...entries: string[]): Map<string, string> {
 }
 
 t.test('a node starts without the modules that only HTTP, RESP, metrics and Dapr need', async (t) => {
-  const loaded = loadedWith('bin/commands/start.ts', 'bin/node/run-node.ts', 'lib/server/index.ts');
+  const loaded = loadedWith('bin/commands/start.ts', 'bin/node/run-node.ts', 'lib/server.ts');
   t.ok(loaded.has('lib/node/9-turns/driver.ts') && loaded.has('node:net'), 'imports are followed');
   for (const name of ['lib/client/client-core.ts', 'node:http', 'prom-client', 'ws', '@grpc/grpc-js'])
     t.equal(loaded.get(name), undefined, name);

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../support/tap.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { startServer } from '../../lib/server.ts';
 
 t.test('an empty host is refused, because it would mean all addresses of the machine', async (t) => {
   const done = (): void => undefined;

@@ -2,8 +2,8 @@
 import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import t from '../support/tap.ts';
-import { Client } from '../../lib/client/index.ts';
-import { startServer } from '../../lib/server/index.ts';
+import { Client } from '../../lib/client.ts';
+import { startServer } from '../../lib/server.ts';
 import { FULL } from '../../lib/server/connections/reserved-places.ts';
 import { encodePreamble } from '../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../protocol/constants.ts';

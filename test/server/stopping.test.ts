@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from '../support/tap.ts';
 import { toCallError } from '../../lib/extensions/dapr/call-error.ts';
-import { createDashboard, startServer } from '../../lib/server/index.ts';
+import { createDashboard, startServer } from '../../lib/server.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { until } from '../support/until.ts';
 import { RespClient } from './resp/support/resp-client.ts';

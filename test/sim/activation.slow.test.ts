@@ -3,7 +3,7 @@
 import t from '../support/tap.ts';
 import { combine, StackMachine } from '../../lib/index.ts';
 import { faultErrors } from '../../lib/testing/expected-errors.ts';
-import { simulate } from '../../lib/testing/index.ts';
+import { simulate } from '../../lib/testing.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';
 import { Notes, NoteOp } from '../machine/combined/notes.ts';
 

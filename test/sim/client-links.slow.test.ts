@@ -1,7 +1,7 @@
 // @shares-process
 // Clients on slow links and at partitioned leaders, with the default timers.
 import t from '../support/tap.ts';
-import type { Client } from '../../lib/client/index.ts';
+import type { Client } from '../../lib/client.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { LinkFault } from '../../lib/testing/cluster/link-faults.ts';
 import { type SimClientOptions, Simulation } from '../../lib/testing/cluster/simulation.ts';

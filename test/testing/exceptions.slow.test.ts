@@ -1,7 +1,7 @@
 // An exception in a machine fails `simulate` and `simulateUpgrade`, although a node survives it.
 import { builtInMachine, collection, CommandError, defineMachine } from '../../lib/index.ts';
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
-import { simulate, simulateUpgrade, type UpgradeActor } from '../../lib/testing/index.ts';
+import { simulate, simulateUpgrade, type UpgradeActor } from '../../lib/testing.ts';
 import t from '../support/tap.ts';
 
 function typo(): never {

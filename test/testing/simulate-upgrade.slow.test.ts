@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { builtInMachine, collection, CommandError, defineMachine } from '../../lib/index.ts';
-import { simulate, simulateUpgrade, type UpgradeActor } from '../../lib/testing/index.ts';
+import { simulate, simulateUpgrade, type UpgradeActor } from '../../lib/testing.ts';
 import { sampleSize } from '../support/sampled-seeds.ts';
 import t from '../support/tap.ts';
 

@@ -5,7 +5,7 @@ import {
   Status,
   wrapMachine,
 } from '../../lib/index.ts';
-import { faultErrors, simulate, simulateUpgrade } from '../../lib/testing/index.ts';
+import { faultErrors, simulate, simulateUpgrade } from '../../lib/testing.ts';
 import { BlobMachine, StreamingBlobMachine } from '../machine/support/blob-machine.ts';
 import t from '../support/tap.ts';
 

@@ -2,7 +2,7 @@ import { readdirSync } from 'node:fs';
 import { mock } from 'node:test';
 import t from '../support/tap.ts';
 import { type ByteWriter, StackMachine, type StateMachine } from '../../lib/index.ts';
-import { startTestNode } from '../../lib/testing/index.ts';
+import { startTestNode } from '../../lib/testing.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { testDir } from '../support/test-dir.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';

@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import t from '../support/tap.ts';
 import { CLIENT_MAGIC, Lane } from '../../protocol/constants.ts';
 import { type Unidentified, UnidentifiedConnections } from '../../lib/transport/inbound.ts';
-import { VERSION } from '../../lib/version.ts';
+import { VERSION } from '../../lib/util/version.ts';
 import { until } from '../support/until.ts';
 import { bothUp, conversation, frame, isUp, joined, start } from './support/transport-pair.ts';
 

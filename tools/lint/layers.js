@@ -3,7 +3,7 @@
  * like any other.
  *
  * - The engine is everything up to lib/client. So it knows no data type and no server, and neither does the server.
- * - An entry point of the package may import from any layer, and only the layers above lib/built-in may import one.
+ * - The files directly in lib are the entry points of the package. They are above all of its folders.
  * - lib/core imports nothing outside lib/core, not even Node's own modules. protocol may import only types from it.
  * - The folders in `PURE` import no package, and of Node's own modules only those in `PURE_MODULES`.
  * - Only the layers in `ANY_PACKAGE` may use other packages than `LIBRARY_PACKAGES`.
@@ -20,7 +20,6 @@ import path from 'node:path';
 /** From the bottom. */
 const LAYERS = [
   'lib/core',
-  'lib',
   'protocol',
   'lib/util',
   'lib/bytes',
@@ -81,8 +80,7 @@ const NODE_LAYERS = [
 ];
 
 const ENGINE = 'lib/engine.ts';
-const ENTRY_POINT =
-  /^(lib\/(engine|((client|operations|primitives|server|testing)\/)?index)|protocol\/index)\.ts$/;
+const ENTRY_POINT = /^lib\/[\w-]+\.ts$/;
 const TYPE_LAYERS = ['lib/data', 'lib/extensions/bullmq', 'lib/extensions/workflows'];
 const TYPE_NEEDS = new Map([
   ['maps', ['locks', 'transactions']],
@@ -112,7 +110,7 @@ function layerOf(file) {
   if (parts[0] === 'bin' || parts[0] === 'protocol') return parts[0];
   if (parts[0] !== 'lib') return undefined;
   if (parts[1] === 'extensions') return `lib/extensions/${parts[2]}`;
-  return parts.length === 2 ? 'lib' : `lib/${parts[1]}`;
+  return `lib/${parts[1]}`;
 }
 
 const isExtension = (layer) => layer.startsWith('lib/extensions/');
@@ -144,8 +142,7 @@ function checkLayer(file, imported, typeOnly) {
   if (file === ENGINE)
     return RANK.get(to) <= RANK.get('lib/client') ? undefined : `the engine must not import ${imported}`;
   if (from === 'entry') return to === 'bin' ? 'an entry point must not import bin' : undefined;
-  if (to === 'entry')
-    return RANK.get(from) > RANK.get('lib/built-in') ? undefined : `${from} must not import an entry point`;
+  if (to === 'entry') return from === 'bin' ? undefined : `${from} must not import an entry point`;
   if (from === to && from === 'lib/server') return checkServer(file, imported);
   if (from === to && from === 'lib/node') return checkNode(file, imported);
   if (from === to) return from === 'lib/data' ? checkDataTypes(file, imported) : undefined;

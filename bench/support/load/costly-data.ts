@@ -1,4 +1,4 @@
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { Counters } from '../../../lib/data/counters/operations.ts';
 import { Merged } from '../../../lib/data/crdts/operations.ts';
 import { Locks } from '../../../lib/data/locks/operations.ts';

@@ -2,7 +2,7 @@ import { request } from 'node:http';
 import { connect } from 'node:net';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { Maps } from '../../../lib/data/maps/operations.ts';
 import { renamed } from '../../../lib/data/stacks/resp.ts';
 import { MAX_STEPS, Transactions } from '../../../lib/data/transactions/operations.ts';

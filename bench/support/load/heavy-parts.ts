@@ -1,4 +1,4 @@
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import type { HeavyRequest } from './heavy-requests.ts';
 
 /** Maximum size of the values in one command, without their overhead. */

@@ -1,4 +1,4 @@
-import { type Client, CordwoodError } from '../../../lib/client/index.ts';
+import { type Client, CordwoodError } from '../../../lib/client.ts';
 import { LoadGenerator, type LoadTarget } from '../../../bin/bench/load-generator.ts';
 import { driftDuring } from '../method/drift.ts';
 import { LoadCalls } from './load-calls.ts';

@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../lib/client/index.ts';
+import { CordwoodError } from '../../../lib/client.ts';
 import type { Ledger } from './load-job.ts';
 import { NumberSet, ValueMaker } from './values.ts';
 

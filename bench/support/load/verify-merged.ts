@@ -1,4 +1,4 @@
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import type { Ledger } from './load-job.ts';
 
 interface MergedCounter {

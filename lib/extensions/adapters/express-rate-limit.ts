@@ -1,9 +1,5 @@
-/**
- * `cordwood/express-rate-limit`: a store for express-rate-limit. See docs/moving-from-redis.md.
- *
- * @module cordwood/express-rate-limit
- */
-import type { Client, Counter, ExpiringCount } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { Counter, ExpiringCount } from '../../data/counters/client/counter.ts';
 import {
   checkSyncInterval,
   type LocalCounts,

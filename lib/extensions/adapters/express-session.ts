@@ -1,11 +1,9 @@
-/**
- * `cordwood/express-session`: a store for express-session and @fastify/session. See docs/moving-from-redis.md.
- *
- * @module cordwood/express-session
- */
 /* eslint-disable @typescript-eslint/no-misused-promises -- as in connect-redis, a call without a callback returns a promise */
 import session, { type SessionData } from 'express-session';
-import { type Client, CordwoodError, type MapEntry, type ReplicatedMap } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { MapEntry } from '../../data/maps/client/map-codec.ts';
+import type { ReplicatedMap } from '../../data/maps/client/replicated-map.ts';
 import { checkOptions, flag, givenOf, type Rules } from '../../util/check-options.ts';
 import { OwnWrites, STALENESS } from './own-writes.ts';
 import {

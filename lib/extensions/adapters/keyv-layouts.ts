@@ -1,4 +1,7 @@
-import { type Client, CordwoodError, type MapEntry, type ReplicatedMap } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { MapEntry } from '../../data/maps/client/map-codec.ts';
+import type { ReplicatedMap } from '../../data/maps/client/replicated-map.ts';
 import { NOT_CACHED } from '../../data/maps/operations.ts';
 import { isFull } from '../../data/web/cache-writer.ts';
 import { warnOnce } from '../../util/warn-once.ts';

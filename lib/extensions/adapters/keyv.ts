@@ -1,10 +1,6 @@
-/**
- * `cordwood/keyv`: a store for Keyv, and so for cache-manager and the cache of NestJS. See docs/moving-from-redis.md.
- *
- * @module cordwood/keyv
- */
 import { EventEmitter } from 'node:events';
-import type { Client, MapEntry } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { MapEntry } from '../../data/maps/client/map-codec.ts';
 import { NOT_CACHED } from '../../data/maps/operations.ts';
 import { type CachePolicy, CacheWriter, MAX_BYTES } from '../../data/web/cache-writer.ts';
 import { badOption, checkOptions, flag, type Rules } from '../../util/check-options.ts';

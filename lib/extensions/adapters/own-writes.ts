@@ -1,4 +1,5 @@
-import type { Client, QueryOptions } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { QueryOptions } from '../../client/options.ts';
 import { type Rule, wholeNumber } from '../../util/check-options.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 

@@ -1,14 +1,10 @@
-/**
- * `cordwood/rate-limiter-flexible`: a limiter for rate-limiter-flexible. See docs/moving-from-redis.md.
- *
- * @module cordwood/rate-limiter-flexible
- */
 import flexible, {
   type IRateLimiterStoreOptions,
   type RateLimiterRes,
   type RateLimiterStoreAbstract,
 } from 'rate-limiter-flexible';
-import type { Client, Counter, ExpiringCount } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { Counter, ExpiringCount } from '../../data/counters/client/counter.ts';
 import {
   type BlockRule,
   checkSyncInterval,

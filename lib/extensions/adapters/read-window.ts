@@ -1,4 +1,4 @@
-import type { Counter, ExpiringCount } from '../../client/index.ts';
+import type { Counter, ExpiringCount } from '../../data/counters/client/counter.ts';
 
 /** Resolves to a counter's value and the time that it has left; to undefined if nothing is counted. */
 export async function readWindow(counter: Counter): Promise<ExpiringCount | undefined> {

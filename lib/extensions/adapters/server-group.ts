@@ -2,7 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { types } from 'node:util';
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import { type Client, CordwoodError, type ReplicatedMap, type Topic } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { ReplicatedMap } from '../../data/maps/client/replicated-map.ts';
+import type { Topic } from '../../data/web/topic.ts';
 import { retry } from '../../client/retry.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 

@@ -1,5 +1,7 @@
 import { createHash } from 'node:crypto';
-import { type Client, CordwoodError, type PutOptions, type ReplicatedMap } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { PutOptions, ReplicatedMap } from '../../data/maps/client/replicated-map.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../../data/counters/operations.ts';
 import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../../data/maps/operations.ts';
 import { givenOf, required, type Rule } from '../../util/check-options.ts';

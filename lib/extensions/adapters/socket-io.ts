@@ -1,8 +1,3 @@
-/**
- * `cordwood/socket.io`: an adapter for Socket.IO 4. See docs/moving-from-redis.md.
- *
- * @module cordwood/socket.io
- */
 import {
   Adapter,
   type BroadcastOptions,
@@ -11,7 +6,7 @@ import {
   type ClusterResponse,
   MessageType,
 } from 'socket.io-adapter';
-import type { Client } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
 import { callback, checkOptions, flag, wholeNumber } from '../../util/check-options.ts';
 import { isolated } from '../../util/listeners.ts';
 import { inOwnContext } from '../../util/own-context.ts';

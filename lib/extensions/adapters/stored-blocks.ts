@@ -1,5 +1,7 @@
 import { createHash, randomInt } from 'node:crypto';
-import type { CallOptions, Client, Counter, ExpiringCount } from '../../client/index.ts';
+import type { CallOptions } from '../../client/options.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { Counter, ExpiringCount } from '../../data/counters/client/counter.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../../data/counters/operations.ts';
 import { readWindow } from './read-window.ts';
 

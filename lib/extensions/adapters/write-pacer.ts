@@ -1,5 +1,5 @@
 import { unwatched } from '../../client/calls/command-watch.ts';
-import type { Client } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
 import { Fifo } from '../../util/fifo.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 

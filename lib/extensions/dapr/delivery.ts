@@ -1,7 +1,8 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MAX_LEASE_MS } from '../../data/queues/limits.ts';
-import type { Client, Job } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { Job } from '../../data/queues/client/job.ts';
 import { CallError } from './call-error.ts';
 import { fromStored, type DaprMessage, type Metadata } from './messages.ts';
 import type { StoredMessage, Subscriptions } from './topics.ts';

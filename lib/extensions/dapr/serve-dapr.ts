@@ -3,7 +3,7 @@ import type { Server, Socket } from 'node:net';
 import path from 'node:path';
 import type * as GrpcJs from '@grpc/grpc-js';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Client } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
 import { isServed, listenOnFile } from '../../transport/sockets.ts';
 import { CallError, toCallError } from './call-error.ts';
 import { Delivery, deliverySettings } from './delivery.ts';

@@ -1,13 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_TRANSACTION_STEPS, MAX_TTL_MS } from '../../data/maps/operations.ts';
-import type {
-  Client,
-  MapChange,
-  MapCondition,
-  MapEntry,
-  MapTransaction,
-  ReplicatedMap,
-} from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
+import type { MapChange, MapCondition, MapEntry, MapTransaction } from '../../data/maps/client/map-codec.ts';
+import type { ReplicatedMap } from '../../data/maps/client/replicated-map.ts';
 import { CallError, etagError, toCallError } from './call-error.ts';
 import {
   type Entry,

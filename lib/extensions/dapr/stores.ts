@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Client } from '../../client/index.ts';
+import type { Client } from '../../built-in/client.ts';
 import { CallError } from './call-error.ts';
 import type { Metadata } from './messages.ts';
 import { Publisher, Subscriptions } from './topics.ts';

@@ -12,7 +12,7 @@ import { CLUSTER_FEATURES, covers, isLevel, supportedFeatures } from '../../mach
 import { endsOf } from '../../machine/router.ts';
 import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import { VERSION } from '../../version.ts';
+import { VERSION } from '../../util/version.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 import t from '../../support/tap.ts';
 import { countLocalNodes } from '../../../bin/bench/advice.ts';
 import type { BenchReport } from '../../../bin/bench/report.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { newToken } from '../../../lib/server/access/identities.ts';
 import { readDocument } from '../../docs/support/fences.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';

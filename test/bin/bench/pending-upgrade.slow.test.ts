@@ -3,7 +3,7 @@ import path from 'node:path';
 import t from '../../support/tap.ts';
 import { builtInMachine, RaftNode } from '../../../lib/index.ts';
 import { newToken } from '../../../lib/server/access/identities.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { root } from '../../support/root.ts';
 import { testDir } from '../../support/test-dir.ts';

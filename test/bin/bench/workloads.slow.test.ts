@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { WORKLOADS } from '../../../bin/bench/bench-run.ts';
 import { DeliveryLedger } from '../../../bin/bench/delivery-ledger.ts';
 import { concurrently, type VerificationCounts } from '../../../bin/bench/workload.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 

@@ -3,8 +3,8 @@ import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from '../../support/tap.ts';
 import { converse } from '../../../bin/nc/converse.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { startServer } from '../../../lib/server.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { CommandHost } from '../support/run-command.ts';
 

@@ -2,7 +2,7 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { CommandHost, type CommandResult } from '../support/run-command.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -4,7 +4,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { RaftNode as EngineNode } from '../../../lib/engine.ts';
 import { builtInMachine, Client, CordwoodError, RaftNode } from '../../../lib/index.ts';
 import type { DiagnosticEvents } from '../../../lib/node/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { warning } from '../../../lib/util/finding.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { freePorts } from '../../support/free-ports.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
 
 t.test('values without an encoding and wrong arguments reject, and affect no other call', async (t) => {

@@ -1,6 +1,6 @@
 // A client's reads and writes of one name keep their order, and other calls do not wait.
 import t from '../../support/tap.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { call } from '../../../lib/client/part-calls.ts';
 import { Maps } from '../../../lib/data/maps/operations.ts';
 import { Kind } from '../../../protocol/constants.ts';

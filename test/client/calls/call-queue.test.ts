@@ -1,7 +1,7 @@
 // @shares-process
 // Calls that wait for different things do not wait for each other.
 import t, { type Test } from '../../support/tap.ts';
-import { Client, Status } from '../../../lib/client/index.ts';
+import { Client, Status } from '../../../lib/client.ts';
 import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';

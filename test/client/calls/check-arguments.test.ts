@@ -1,5 +1,5 @@
 import t from '../../support/tap.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 
 const { client, close } = await startTestNode();
 t.teardown(close);

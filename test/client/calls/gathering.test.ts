@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client, CordwoodError } from '../../../lib/client/index.ts';
+import { Client, CordwoodError } from '../../../lib/client.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
 import { ClockedClient } from '../support/fake-requests.ts';

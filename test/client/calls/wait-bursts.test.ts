@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { endOf, takeWhenReady } from '../../../lib/client/calls/keyed-steps.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { Waiters } from '../../../lib/node/4-serve-requests/reads/waiters.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // When the time of a call is over that an outage has delayed.
 import t from '../../support/tap.ts';
-import type { CordwoodError } from '../../../lib/client/index.ts';
+import type { CordwoodError } from '../../../lib/client.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { runOperation } from '../../../lib/operations/run-operation.ts';
 import { IS_TIMEOUT_GIVEN, type RunOptions } from '../../../lib/operations/run-options.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // The commands of a steady stream share entries, and callers that wait for answers are not slowed down by that.
 import t from '../../support/tap.ts';
-import type { ClientOptions, CordwoodError } from '../../../lib/client/index.ts';
+import type { ClientOptions, CordwoodError } from '../../../lib/client.ts';
 import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
 
 async function start(settings: Partial<ClientOptions> = {}) {

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import type { Test } from 'tap';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { FakeCluster, type FakeLink, type FakeNode } from '../support/fake-cluster.ts';
 

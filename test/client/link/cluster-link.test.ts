@@ -8,7 +8,7 @@ import {
   type LeaderHint,
   type MemberAddress,
 } from '../../../protocol/client/client-codec.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import type { Channel, ChannelEvents } from '../../../lib/client/link/channel.ts';
 import { ClusterLink, type LinkEvents } from '../../../lib/client/link/cluster-link.ts';
 import { type ClientOptions, clientSettings } from '../../../lib/client/options.ts';

@@ -4,7 +4,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { silent } from '../../../lib/util/logger.ts';
 import { run } from '../../bin/support/run-command.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client, Status } from '../../../lib/client/index.ts';
+import { Client, Status } from '../../../lib/client.ts';
 import { ClockedClient, FakeRequests } from '../support/fake-requests.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 

@@ -1,9 +1,9 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import type { OpenChannel } from '../../../lib/client/link/channel.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import type { Welcome } from '../../../protocol/client/client-codec.ts';
 import { steadyClock } from '../../support/steady-clock.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';

@@ -3,7 +3,7 @@ import t, { type Test } from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeResponse, encodeWelcome, frameKind } from '../../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import type { Channel, ChannelEvents } from '../../../lib/client/link/channel.ts';
 import { ManualRuntime } from '../../node/support/snapshot-rig.ts';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, Socket } from 'node:net';
 import type { Test } from 'tap';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { refusal } from '../../../lib/server/arrivals/sniff.ts';
 import { PATIENCE_MS, until } from '../../support/until.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';

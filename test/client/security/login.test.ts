@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { createServer as createTlsServer, type TlsOptions } from 'node:tls';
 import t, { type Test } from '../../support/tap.ts';
-import { Client, type ClientOptions } from '../../../lib/client/index.ts';
+import { Client, type ClientOptions } from '../../../lib/client.ts';
 import { createAuthority, issueCertificate } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { nodeUri, userUri } from '../../../lib/transport/certificates/certificate-names.ts';
 import { OFFERED_CURVES } from '../../../lib/transport/certificates/read-certificates.ts';

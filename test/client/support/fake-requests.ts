@@ -1,4 +1,4 @@
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import type { Channel } from '../../../lib/client/link/channel.ts';
 import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';

@@ -1,7 +1,7 @@
 // One replica of an app with pipelined pushes and pops. It prints each outcome, and only closes its node on SIGTERM.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RaftNode } from '../../../lib/built-in/node.ts';
-import { Client, type CordwoodError } from '../../../lib/client/index.ts';
+import { Client, type CordwoodError } from '../../../lib/client.ts';
 
 const [dataDir, name] = process.argv.slice(2) as [string, string];
 const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir });

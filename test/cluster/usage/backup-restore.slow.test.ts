@@ -12,7 +12,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';

@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { cordwood } from '../../support/run-program.ts';

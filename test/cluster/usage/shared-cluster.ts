@@ -7,7 +7,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';

@@ -1,5 +1,5 @@
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 

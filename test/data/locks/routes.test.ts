@@ -1,7 +1,7 @@
 // @shares-process
 import { connect } from 'node:net';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { until } from '../../support/until.ts';
 import { ask, errorOf, type HttpAsk } from '../../server/support/http.ts';

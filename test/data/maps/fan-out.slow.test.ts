@@ -9,7 +9,7 @@ import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, type RaftNode, type StateMachine, wrapMachine } from '../../../lib/index.ts';
 import { FanOut } from '../../../lib/server/conversions/fan-out.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { steadyClock } from '../../support/steady-clock.ts';
 import { until } from '../../support/until.ts';

@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import { Client } from '../../../lib/client/index.ts';
-import { combine, MapPart } from '../../../lib/primitives/index.ts';
-import { startServer, type Server } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { combine, MapPart } from '../../../lib/primitives.ts';
+import { startServer, type Server } from '../../../lib/server.ts';
 import { until } from '../../support/until.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { ask, errorOf } from '../../server/support/http.ts';

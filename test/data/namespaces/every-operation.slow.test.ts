@@ -4,7 +4,7 @@ import t from '../../support/tap.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
-import { Client, CordwoodError } from '../../../lib/client/index.ts';
+import { Client, CordwoodError } from '../../../lib/client.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
 import { nestedIn } from '../../../lib/machine/nested.ts';
 import { hashSnapshot } from '../../../lib/machine/index.ts';

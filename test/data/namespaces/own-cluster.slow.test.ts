@@ -3,7 +3,7 @@ import { copyFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
 import { builtInMachine, Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { DocumentedPorts } from '../../docs/support/documented-ports.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -4,11 +4,11 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Scope } from '../../../lib/operations/scope.ts';
 import { readIdentities } from '../../../lib/server/access/identities.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeCloseSession,

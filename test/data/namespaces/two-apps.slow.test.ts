@@ -1,6 +1,6 @@
 // Two copies of one app with equal names share three real processes, whose leaders are killed under load.
 import t from '../../support/tap.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { pause, until } from '../../support/until.ts';

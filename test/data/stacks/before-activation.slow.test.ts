@@ -11,7 +11,7 @@ import { TransactionPart } from '../../../lib/data/transactions/state/transactio
 import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { AS_OBJECTS, writeRequest } from '../../../lib/machine/shared/operation-codec.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { readRange } from '../../../lib/data/stacks/client/read-range.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import { SlabStack } from '../../../lib/data/stacks/state/slab-stack.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import assert from 'node:assert/strict';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { nodeWithin } from '../../../lib/operations/namespace-view.ts';
 import { Quota } from '../../../lib/operations/quota.ts';

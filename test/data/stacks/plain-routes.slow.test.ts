@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import type { Test } from 'tap';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { Status } from '../../../protocol/constants.ts';
 import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { FakeNode } from '../../server/support/fake-node.ts';

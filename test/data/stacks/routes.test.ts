@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { FakeNode } from '../../server/support/fake-node.ts';
 import { ask, errorOf } from '../../server/support/http.ts';

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { runInThisContext } from 'node:vm';
 import t from '../../support/tap.ts';
 import { controlSocketPath, sendControl } from '../../../bin/local/control.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { localLayout } from '../../../lib/command-line/addresses.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { pick } from '../../../lib/testing/scenario.ts';

@@ -6,7 +6,7 @@ import { converse } from '../../../bin/nc/converse.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { RespClient } from '../../server/resp/support/resp-client.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { Client, type Transaction } from '../../../lib/client/index.ts';
+import { Client, type Transaction } from '../../../lib/client.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';

@@ -1,6 +1,6 @@
 // The timeout of a transaction covers its reads.
 import t from '../../support/tap.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { faultOf } from '../../../lib/client/whose-fault.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // No call of a transaction's function waits for the writes that the leader holds back for that transaction.
 import t from '../../support/tap.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import type { SimClientOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { Bank } from './support/bank.ts';
 

@@ -1,7 +1,7 @@
 // @shares-process
 import assert from 'node:assert/strict';
 import t from '../../support/tap.ts';
-import { Client, CordwoodError, type Transaction } from '../../../lib/client/index.ts';
+import { Client, CordwoodError, type Transaction } from '../../../lib/client.ts';
 import { MAX_CLEARED_KEYS } from '../../../lib/data/maps/operations.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { Random } from '../../support/random.ts';

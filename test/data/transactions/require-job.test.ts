@@ -1,7 +1,7 @@
 // @shares-process
 // `tx.requireJob` and `tx.requireLock` fence a program that has lost its job or lock.
 import t from '../../support/tap.ts';
-import type { Job, Transaction } from '../../../lib/client/index.ts';
+import type { Job, Transaction } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });

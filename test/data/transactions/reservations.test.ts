@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream';
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { RESERVED_MS } from '../../../lib/data/transactions/state/reservations.ts';

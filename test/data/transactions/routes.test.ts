@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { Transactions } from '../../../lib/data/transactions/operations.ts';
 import { Maps } from '../../../lib/data/maps/operations.ts';
 import { parseField, requestOf } from '../../../lib/operations/operation-request.ts';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { TICK_MS } from '../../../lib/client/calls/running-clock.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';
 import { until } from '../../support/until.ts';

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from '../../support/tap.ts';
-import { Client, type Transaction } from '../../../lib/client/index.ts';
+import { Client, type Transaction } from '../../../lib/client.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);

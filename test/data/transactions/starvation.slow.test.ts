@@ -1,7 +1,7 @@
 // @shares-process
 // Transactions whose reads move, or are changed by timers, on three simulated nodes.
 import t from '../../support/tap.ts';
-import type { Client, Transaction } from '../../../lib/client/index.ts';
+import type { Client, Transaction } from '../../../lib/client.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { Bank } from './support/bank.ts';
 

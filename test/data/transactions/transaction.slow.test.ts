@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { unwatched } from '../../../lib/client/calls/command-watch.ts';
-import { Client, type Transaction } from '../../../lib/client/index.ts';
+import { Client, type Transaction } from '../../../lib/client.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import type { Transaction } from '../../../lib/client/index.ts';
+import type { Transaction } from '../../../lib/client.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
 const APPLES = 1_000_000;

@@ -3,7 +3,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client, RaftNode, type Subscription } from '../../../lib/index.ts';
 import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
 import type { Channel } from '../../../lib/client/link/channel.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { replacing } from '../../support/replacing.ts';

@@ -1,6 +1,6 @@
 import t from '../../support/tap.ts';
-import { combine, MapPart } from '../../../lib/primitives/index.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { combine, MapPart } from '../../../lib/primitives.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
 import { until } from '../../support/until.ts';
 

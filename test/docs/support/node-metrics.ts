@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import type { Test } from 'tap';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';

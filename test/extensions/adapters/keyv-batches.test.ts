@@ -2,7 +2,7 @@
 import { Keyv } from 'keyv';
 import t from '../../support/tap.ts';
 import { KeyvCordwood } from '../../../lib/extensions/adapters/keyv.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 

@@ -4,7 +4,7 @@ import { Keyv as Keyv5 } from 'keyv-oldest';
 import t from '../../support/tap.ts';
 import { KeyvCordwood, type KeyvCordwoodOptions } from '../../../lib/extensions/adapters/keyv.ts';
 import { Client } from '../../../lib/index.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { KEYV_VERSIONS } from './keyv-versions.ts';
 
 const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });

@@ -7,7 +7,7 @@ import { io } from 'socket.io-client';
 import t from '../../support/tap.ts';
 import { createAdapter, type SocketAdapterOptions } from '../../../lib/extensions/adapters/socket-io.ts';
 import { builtInMachine, Client, CordwoodError } from '../../../lib/index.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 

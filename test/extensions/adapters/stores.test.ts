@@ -14,7 +14,7 @@ import { KeyvCordwood } from '../../../lib/extensions/adapters/keyv.ts';
 import { RateLimiterCordwood } from '../../../lib/extensions/adapters/rate-limiter-flexible.ts';
 import { storedKey } from '../../../lib/extensions/adapters/shared.ts';
 import { Client } from '../../../lib/index.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { KEYV_VERSIONS } from './keyv-versions.ts';
 
 const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });

@@ -1,9 +1,9 @@
 // The same random calls of BullMQ on its Redis store and on Cordwood give the same answers, events and states.
 import assert from 'node:assert';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { createCordwoodBackend } from '../../../lib/extensions/bullmq/public.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { Random } from '../../support/random.ts';
 import { RandomCalls } from './support/random-calls.ts';
 import { hasRedis, startRedis } from './support/redis.ts';

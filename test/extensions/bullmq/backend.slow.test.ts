@@ -14,7 +14,7 @@ import {
   type StateMachine,
 } from '../../../lib/index.ts';
 import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { until } from '../../support/until.ts';
 
 // No casts: these two lines, and a client as the connection, must compile in users' programs.

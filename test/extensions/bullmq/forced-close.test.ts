@@ -1,8 +1,8 @@
 import { setImmediate } from 'node:timers/promises';
 import { Worker } from 'bullmq';
 import t from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { createCordwoodBackend } from '../../../lib/bullmq.ts';
+import { Client } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 

@@ -9,7 +9,7 @@ import { isInRanges, type LostRange } from '../../../lib/bytes/keyed/discard.ts'
 import { createCordwoodBackend } from '../../../lib/extensions/bullmq/public.ts';
 import { combine } from '../../../lib/index.ts';
 import { pagedPartsOf } from '../../../lib/machine/paged-parts.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { Twins } from '../../bytes/paging/twins.ts';
 import { until } from '../../support/until.ts';
 import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/extensions/bullmq/state/bull-part.ts';

@@ -1,13 +1,13 @@
 // What the restore of a part does with flows, whose other jobs may have moved on.
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t, { type Test } from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
+import { createCordwoodBackend } from '../../../lib/bullmq.ts';
 import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/extensions/bullmq/state/bull-part.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, RaftNode } from '../../../lib/index.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
 

@@ -1,9 +1,9 @@
 // What a restore does with BullMQ's queues.
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
+import { createCordwoodBackend } from '../../../lib/bullmq.ts';
 import { RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { CommandHost, type CommandResult } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -16,7 +16,7 @@ import {
 import { BULL_OP, List, type NewJob, Standing } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { featureOfLevel } from '../../../lib/machine/features.ts';
 import type { ChangeMeta } from '../../../lib/machine/state-machine.ts';
-import { startTestNode } from '../../../lib/testing/index.ts';
+import { startTestNode } from '../../../lib/testing.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';

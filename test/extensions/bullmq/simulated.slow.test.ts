@@ -15,7 +15,7 @@ import {
   type JobConsumer,
 } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
-import { simulate } from '../../../lib/testing/index.ts';
+import { simulate } from '../../../lib/testing.ts';
 import { sampledSeeds } from '../../support/sampled-seeds.ts';
 
 /** `SEEDS=100-200` tries others. */

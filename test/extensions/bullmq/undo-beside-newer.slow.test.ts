@@ -1,7 +1,7 @@
 // Jobs that cannot return to their queue because newer ones have their IDs.
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
+import { createCordwoodBackend } from '../../../lib/bullmq.ts';
 import { mistakes } from '../../restore/support/mistakes.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);

@@ -1,8 +1,8 @@
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
+import { createCordwoodBackend } from '../../../lib/bullmq.ts';
 import { RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { mistakes } from '../../restore/support/mistakes.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);

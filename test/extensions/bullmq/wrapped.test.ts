@@ -1,7 +1,7 @@
 // @shares-process
 // A wrapper that passes on `makesRoom` must not lift the limit on what is added while the memory is full.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { BullPart } from '../../../lib/extensions/bullmq/public.ts';
 import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { combine, type StateMachine, wrapMachine } from '../../../lib/machine/index.ts';

@@ -1,8 +1,8 @@
 // @shares-process
 // A message that was taken for an app reaches it, although the gateway has lost its right in the meantime.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { startServer } from '../../../lib/server.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // A workflow is changed at random, deployed among its old workers, and rolled back. `CHANGE_SEEDS=500` tries more.
 import t, { type Test } from '../../support/tap.ts';
-import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { until } from '../../support/until.ts';

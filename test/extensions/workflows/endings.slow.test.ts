@@ -1,7 +1,7 @@
 // @shares-process
 // What happens around the end of a run: undoing, last events, parents and the reuse of its id.
 import t from '../../support/tap.ts';
-import { CordwoodError, UnrecoverableError } from '../../../lib/client/index.ts';
+import { CordwoodError, UnrecoverableError } from '../../../lib/client.ts';
 import { CODE_KEY, type Deployed } from '../../../lib/extensions/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';

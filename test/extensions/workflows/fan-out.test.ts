@@ -1,7 +1,7 @@
 // @shares-process
 // What a retry does with children that have failed after their parent.
 import t from '../../support/tap.ts';
-import { UnrecoverableError } from '../../../lib/client/index.ts';
+import { UnrecoverableError } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { DAY_MS, working } from './support/rig.ts';
 

@@ -1,7 +1,7 @@
 // Mistakes of operators and programs, and outages, strand no run and cost it nothing.
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '../../support/tap.ts';
-import { StepError, UnrecoverableError } from '../../../lib/client/index.ts';
+import { StepError, UnrecoverableError } from '../../../lib/client.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';

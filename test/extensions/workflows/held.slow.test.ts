@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import t, { type Test } from '../../support/tap.ts';
 import { adviceFor } from '../../../lib/node/8-api/status/finding-advice.ts';
-import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
+import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client.ts';
 import { JobQueue } from '../../../lib/data/queues/client/job-queue.ts';
 import { describeWorkflows } from '../../../lib/extensions/workflows/health.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // Deleting keys stands in for `cordwood discard`, after which they are just as absent.
 import t, { type Test } from '../../support/tap.ts';
-import { UnrecoverableError } from '../../../lib/client/index.ts';
+import { UnrecoverableError } from '../../../lib/client.ts';
 import { MapInTransaction } from '../../../lib/data/maps/client/map-in-transaction.ts';
 import { RunEdit } from '../../../lib/extensions/workflows/client/run-edit.ts';
 import { RunStore } from '../../../lib/extensions/workflows/client/run-store.ts';

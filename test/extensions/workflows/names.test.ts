@@ -1,6 +1,6 @@
 // Steps that work on items. A warning comes once in a process, so these tests have a file of their own.
 import t from '../../support/tap.ts';
-import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { UnrecoverableError, type WorkflowRun } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { DAY_MS, heldFor, parked, working } from './support/rig.ts';

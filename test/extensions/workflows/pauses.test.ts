@@ -1,7 +1,7 @@
 // @shares-process
 // What a run takes from its worker while it works and while it waits.
 import t from '../../support/tap.ts';
-import { RetryAfterError, UnrecoverableError } from '../../../lib/client/index.ts';
+import { RetryAfterError, UnrecoverableError } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { DAY_MS, gate, parked, working } from './support/rig.ts';

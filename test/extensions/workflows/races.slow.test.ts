@@ -1,7 +1,7 @@
 // @shares-process
 // Who wins a race, also after a deployment, and what becomes of the losers.
 import t, { type Test } from '../../support/tap.ts';
-import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { UnrecoverableError, type WorkflowRun } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { aborted, DAY_MS, gate, heldFor, parked, working } from './support/rig.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // Runs whose journals have failures, timeouts and lost races, under code that no longer comes to these.
 import t, { type Test } from '../../support/tap.ts';
-import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { UnrecoverableError, type WorkflowRun } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { DAY_MS, heldFor, parked, type Working, working } from './support/rig.ts';
 

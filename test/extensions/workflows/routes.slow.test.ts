@@ -1,6 +1,6 @@
 // Other languages start runs, send events to them and read them.
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { ask } from '../../server/support/http.ts';
 import { PROGRAM, run as runProgram } from '../../support/run-program.ts';

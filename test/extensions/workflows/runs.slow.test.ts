@@ -1,7 +1,7 @@
 // @shares-process
 // What can be done with runs from outside.
 import t from '../../support/tap.ts';
-import { Client, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { Client, UnrecoverableError, type WorkflowRun } from '../../../lib/client.ts';
 import { Definition } from '../../../lib/extensions/workflows/client/definition.ts';
 import { RunStore } from '../../../lib/extensions/workflows/client/run-store.ts';
 import { RollCall } from '../../../lib/extensions/workflows/worker/deployment/deployments.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // What the code of a workflow can rely on.
 import t from '../../support/tap.ts';
-import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';

@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
-import type { MachineClient } from '../../../lib/client/index.ts';
+import type { MachineClient } from '../../../lib/client.ts';
 import { collection, combine, defineMachine, StackMachine } from '../../../lib/index.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';

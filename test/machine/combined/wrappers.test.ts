@@ -3,7 +3,7 @@
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';

@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { Client, collection, CommandError, defineMachine, type EntryRange } from '../../../lib/index.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
-import { simulate } from '../../../lib/testing/index.ts';
+import { simulate } from '../../../lib/testing.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { ask, chunked, collect, run } from '../support/run-machine.ts';
 import { sampleSize } from '../../support/sampled-seeds.ts';

@@ -10,7 +10,7 @@ import {
 } from '../../../lib/index.ts';
 import { ReplicatedState, type StateMachine } from '../../../lib/machine/index.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
-import { simulate } from '../../../lib/testing/index.ts';
+import { simulate } from '../../../lib/testing.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';

@@ -3,7 +3,7 @@ import t from '../../support/tap.ts';
 import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/index.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';
-import { simulate } from '../../../lib/testing/index.ts';
+import { simulate } from '../../../lib/testing.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 

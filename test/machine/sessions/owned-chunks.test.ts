@@ -2,7 +2,7 @@ import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import t from '../../support/tap.ts';
 import { combine, ReplicatedState, type StateMachine, wrapMachine } from '../../../lib/machine/index.ts';
-import { MapPart } from '../../../lib/primitives/index.ts';
+import { MapPart } from '../../../lib/primitives.ts';
 import { BlobMachine, patternOf } from '../support/blob-machine.ts';
 
 const FORMS: Record<string, (blob: BlobMachine) => StateMachine> = {

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
 import { FULL_DISK_BYTES, setFree } from '../support/disk-faults.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // A leader accepts no pop that would commit only after its caller has given up.
 import t from '../../support/tap.ts';
-import type { Client, CordwoodError } from '../../../lib/client/index.ts';
+import type { Client, CordwoodError } from '../../../lib/client.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { Replies } from '../../../lib/node/0-base/loop/replies.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

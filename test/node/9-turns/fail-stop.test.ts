@@ -1,5 +1,5 @@
 import t, { type Test } from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { LogEvents } from '../../../lib/log/log-store.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';

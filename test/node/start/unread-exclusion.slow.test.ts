@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { failFiles } from '../../support/fail-files.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';

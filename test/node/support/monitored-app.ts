@@ -1,5 +1,5 @@
 import type { Test } from 'tap';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { startTestNode, type TestNode } from '../../../lib/testing/test-node.ts';
 import { ask } from '../../server/support/http.ts';
 

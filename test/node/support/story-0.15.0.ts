@@ -4,7 +4,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Client, type NodeOptions, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { silent } from '../../../lib/util/logger.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';

@@ -1,7 +1,7 @@
 import type { Field } from '../../../protocol/operations/fields.ts';
 import type { Operation } from '../../../protocol/operations/operation.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { jsonText } from '../../../lib/operations/show-result.ts';
 import { type HttpAddress, addressesOf } from '../../../lib/server/routes/operation-routes.ts';
 import { jsonName } from '../../../lib/server/routes/request-fields.ts';

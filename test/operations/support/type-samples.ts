@@ -1,4 +1,4 @@
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { textValue } from '../../../lib/operations/encoded-value.ts';
 import { requestOf } from '../../../lib/operations/operation-request.ts';
 import { runWhole } from '../../../lib/operations/run-operation.ts';

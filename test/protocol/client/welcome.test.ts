@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
-import { VERSION } from '../../../lib/version.ts';
+import { VERSION } from '../../../lib/util/version.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeWelcome, encodePreamble, encodeWelcome } from '../../../protocol/client/client-codec.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';

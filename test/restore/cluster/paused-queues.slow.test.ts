@@ -4,7 +4,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { BULL_OP } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { LATE_PAUSES } from '../../../lib/machine/features.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { copyAsKilled, saveInPages, wipe } from '../../node/support/damaged-directory.ts';
 import { unpack } from '../../node/support/packed-files.ts';

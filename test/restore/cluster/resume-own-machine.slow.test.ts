@@ -3,8 +3,8 @@ import { createWriteStream } from 'node:fs';
 import { pipeline } from 'node:stream/promises';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { combine, type CombineOptions, LockPart, MapPart, QueuePart } from '../../../lib/primitives/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { combine, type CombineOptions, LockPart, MapPart, QueuePart } from '../../../lib/primitives.ts';
+import { startServer } from '../../../lib/server.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
 

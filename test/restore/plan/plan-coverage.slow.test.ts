@@ -1,7 +1,7 @@
 // What a plan says beyond the classes of the jobs, and that it says what the command then does.
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from '../../support/tap.ts';
-import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
+import { createCordwoodBackend } from '../../../lib/bullmq.ts';
 import { pushSteps } from '../../../lib/data/queues/job-pushes.ts';
 import type { CopyOptions } from '../../../lib/operations/data-copy.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -7,7 +7,7 @@ import { PROGRESS_PREFIX } from '../../../lib/operations/data-copy.ts';
 import { CopyProgress } from '../../../lib/restore/copy/copy-progress.ts';
 import { copy } from '../../../lib/data/queues/copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { until } from '../../support/until.ts';
 import { PROGRAM } from '../../support/run-program.ts';
 import { mistakes } from '../support/mistakes.ts';

@@ -5,7 +5,7 @@ import t from '../../support/tap.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
 import type { Client } from '../../../lib/index.ts';
 import { tryOn } from '../../../lib/operations/data-copy.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { storeName, upkeepName } from '../../../lib/extensions/workflows/layout.ts';
 import { until } from '../../support/until.ts';

@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { all, DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';
 import { adviceOf, caughtUp, holdUp, leaveBehind, VALUE } from '../../sim/support/left-behind.ts';
 import { pageFilesOf } from '../../sim/support/paged-cluster.ts';

@@ -1,6 +1,6 @@
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { modulePath } from '../../support/module-path.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';

@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import type { Refilled } from '../../../lib/restore/selective/refill-map.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { DamagedCluster } from '../../sim/support/damaged-cluster.ts';
 import { PagedCluster, valueOf } from '../../sim/support/paged-cluster.ts';
 import { forgetReadAhead, isValueOf, rot } from '../../sim/support/rot.ts';

@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises';
 import t from '../../support/tap.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { DamagedCluster } from '../../sim/support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../../sim/support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../../sim/support/log-rot.ts';

@@ -4,7 +4,7 @@ import path from 'node:path';
 import t from '../../support/tap.ts';
 import { Client, RaftNode, UnrecoverableError } from '../../../lib/index.ts';
 import { digestOf, newToken } from '../../../lib/server/access/identities.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { KEY } from '../../backup/support/memory-store.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { CommandHost, type CommandResult } from '../../bin/support/run-command.ts';

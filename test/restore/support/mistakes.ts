@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import type { Test } from 'tap';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import type { DestructiveCommand } from '../../../lib/restore/replay/destructive-commands.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, type CommandResult } from '../../bin/support/run-command.ts';

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, type CommandResult, run } from '../../bin/support/run-command.ts';

@@ -8,7 +8,7 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NOTES_MAP } from '../../../lib/operations/restore-notes.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';

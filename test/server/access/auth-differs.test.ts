@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { startServer, type Server } from '../../../lib/server/index.ts';
+import { startServer, type Server } from '../../../lib/server.ts';
 import { until } from '../../support/until.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { AuthFile } from './support/auth-file.ts';

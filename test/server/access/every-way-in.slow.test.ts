@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import { startServer, type Server } from '../../../lib/server/index.ts';
+import { startServer, type Server } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   beginFrame,

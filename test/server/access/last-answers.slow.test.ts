@@ -1,7 +1,7 @@
 // What a client has taken off exists nowhere else: its answer arrives, whatever becomes of the client's right or the server.
 import t, { type Test } from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { type Server, startServer } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { type Server, startServer } from '../../../lib/server.ts';
 import { run } from '../../bin/support/run-command.ts';
 import { until } from '../../support/until.ts';
 import { HoldingNode } from '../support/holding-node.ts';

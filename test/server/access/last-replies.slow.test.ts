@@ -1,6 +1,6 @@
 // A client whose token is revoked still gets the values that it has popped.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
 import { RaftNode } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { authority, nodeCertificate } from '../../transport/certificates/support/certificate-files.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import { chmodSync, existsSync } from 'node:fs';
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { AuthFile } from './support/auth-file.ts';

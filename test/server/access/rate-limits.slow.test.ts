@@ -1,7 +1,7 @@
 // @shares-process
 // Clients that send more than they may: held back themselves, and nobody else.
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin, encodePing } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';

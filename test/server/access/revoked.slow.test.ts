@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import type { Backup } from '../../../lib/node/7-repair/files/backup.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin, encodePing } from '../../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';

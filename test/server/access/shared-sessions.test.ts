@@ -1,7 +1,7 @@
 // @shares-process
 // Sessions and idempotency keys belong to nobody: what SECURITY.md says of clients with the right to write, as it is.
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeCloseSession,

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from '../../support/tap.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { isRetryable } from '../../../lib/client/retry.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';
 import { testDir } from '../../support/test-dir.ts';

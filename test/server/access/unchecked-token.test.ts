@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
 import { newToken } from '../../../lib/server/access/identities.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { ask, raw } from '../support/http.ts';

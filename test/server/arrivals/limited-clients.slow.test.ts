@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import t from '../../support/tap.ts';
-import { startServer, type Server, type ServerOptions } from '../../../lib/server/index.ts';
+import { startServer, type Server, type ServerOptions } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -1,7 +1,7 @@
 import t from '../../support/tap.ts';
 import type { Test } from 'tap';
-import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { beginFrame, encodePreamble, endFrame } from '../../../protocol/client/client-codec.ts';
 import { CLIENT_MAGIC, FRAME_HEADER_BYTES, Kind } from '../../../protocol/constants.ts';

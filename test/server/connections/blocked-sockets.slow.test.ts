@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer, Socket } from 'node:net';
 import { Redis } from 'ioredis';
 import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { authority, nodeCertificate } from '../../transport/certificates/support/certificate-files.ts';

@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { CommandNames } from '../../../lib/server/audit/command-names.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeLogin } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { resolveLimits } from '../../../lib/server/limits.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { narrowLink } from '../../support/narrow-link.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';

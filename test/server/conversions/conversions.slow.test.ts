@@ -1,6 +1,6 @@
 // Large replies: they are converted in slices, wait for memory, keep their order, and survive a stop.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { ListCursor } from '../../../lib/operations/encoded-list.ts';
 import type { ServerState } from '../../../lib/server/connections/server-state.ts';

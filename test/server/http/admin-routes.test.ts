@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import type { ChangeCallOptions, ClusterAdmin } from '../../../lib/client/index.ts';
+import type { ChangeCallOptions, ClusterAdmin } from '../../../lib/client.ts';
 import { adminRoutes } from '../../../lib/server/http/admin-routes.ts';
 import type { Request } from '../../../lib/server/routes/http-request.ts';
 

@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import t from '../../support/tap.ts';
 import { defencePolicy, refusalOf, unknownHostName } from '../../../lib/server/http/http-defence.ts';
 import { formOf } from '../../../lib/server/routes/content-types.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf, raw } from '../support/http.ts';

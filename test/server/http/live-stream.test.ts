@@ -8,7 +8,7 @@ import { WebSocket } from 'ws';
 import type { AuthContext } from '../../../lib/server/access/auth-context.ts';
 import { LiveStream } from '../../../lib/server/http/live-stream.ts';
 import { HttpTotals } from '../../../lib/server/metrics/server-counts.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { openServer } from '../support/open-server.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';

@@ -1,8 +1,8 @@
 // @shares-process
 // docs/openapi.json describes the routes that a node has, their rights, and what they answer.
 import t, { type Test } from '../../support/tap.ts';
-import { VERSION } from '../../../lib/version.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { VERSION } from '../../../lib/util/version.ts';
+import { Client } from '../../../lib/client.ts';
 import { readDocument } from '../../docs/support/fences.ts';
 import { httpSamples, OFFERED } from '../../operations/support/samples.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';

@@ -2,7 +2,7 @@ import fs from 'node:fs';
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { ask } from '../support/http.ts';
 import { startOnFiles } from '../../support/cluster/one-node.ts';
 

@@ -2,7 +2,7 @@
 // What http.md promises of the Idempotency-Key, for every route that writes.
 import t from '../../support/tap.ts';
 import type { Operation } from '../../../protocol/operations/operation.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { httpSamples, OFFERED, stateOf } from '../../operations/support/samples.ts';
 import { ask, errorOf, type HttpAnswer } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';

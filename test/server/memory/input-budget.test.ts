@@ -2,7 +2,7 @@
 import t from '../../support/tap.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import type { ServerState } from '../../../lib/server/connections/server-state.ts';
 import { Budget, UnfinishedInput } from '../../../lib/server/memory/budget.ts';
 import { until } from '../../support/until.ts';

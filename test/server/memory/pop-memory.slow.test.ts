@@ -1,6 +1,6 @@
 // What consumers of large values see when the memory for popped values is short.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import type { Reservation } from '../../../lib/server/memory/memory-pool.ts';
 import { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { until } from '../../support/until.ts';

@@ -1,6 +1,6 @@
 // What the library's consumers of large values see when the memory for those values is short.
 import t from '../../support/tap.ts';
-import { Client, type Job } from '../../../lib/client/index.ts';
+import { Client, type Job } from '../../../lib/client.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import type { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { TakeMemory } from '../../../lib/server/memory/take-memory.ts';

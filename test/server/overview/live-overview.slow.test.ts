@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import { startServer, type Server } from '../../../lib/server/index.ts';
+import { startServer, type Server } from '../../../lib/server.ts';
 import type { OverviewMessage } from '../../../lib/server/overview/overview.ts';
 import { until } from '../../support/until.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';

@@ -1,8 +1,8 @@
 // @shares-process
 // What the overview says of clients, and of what happens at the port.
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { Client } from '../../../lib/client.ts';
+import { startServer } from '../../../lib/server.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';
 import { until } from '../../support/until.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';

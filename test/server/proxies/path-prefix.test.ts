@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import { createDashboard, startServer } from '../../../lib/server/index.ts';
+import { createDashboard, startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, raw } from '../support/http.ts';

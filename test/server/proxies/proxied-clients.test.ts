@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from '../../support/tap.ts';
-import { startServer, type Server, type ServerLimits } from '../../../lib/server/index.ts';
+import { startServer, type Server, type ServerLimits } from '../../../lib/server.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import type { Ending } from '../../support/ending.ts';
 import { testDir } from '../../support/test-dir.ts';

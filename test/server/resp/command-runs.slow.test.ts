@@ -6,7 +6,7 @@ import { commandStart, frameEnd } from '../../../protocol/client/write-frame.ts'
 import { PushRun } from '../../../lib/data/stacks/push-run.ts';
 import { Client } from '../../../lib/index.ts';
 import type { Requests } from '../../../lib/node/8-api/requests/requests.ts';
-import { type ServerOptions, startServer } from '../../../lib/server/index.ts';
+import { type ServerOptions, startServer } from '../../../lib/server.ts';
 import { ClientTable, type ListedConnection } from '../../../lib/server/overview/client-table.ts';
 import { CommandPace } from '../../../lib/server/resp/command-pace.ts';
 import { DataCommands, OperationCommand } from '../../../lib/server/resp/data-commands.ts';

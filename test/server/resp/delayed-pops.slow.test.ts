@@ -1,7 +1,7 @@
 // The node's side is in test/sim/links/delayed-pops.slow.test.ts.
 import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { until } from '../../support/until.ts';
 import { closeServer } from '../support/close-server.ts';
 import { ask } from '../support/http.ts';

@@ -1,9 +1,9 @@
 // @shares-process
 import t from '../../support/tap.ts';
-import { Client } from '../../../lib/client/index.ts';
+import { Client } from '../../../lib/client.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import { waitingJsonBytes } from '../../../lib/server/conversions/json-thread.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { oneLine } from '../../../lib/util/text.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';

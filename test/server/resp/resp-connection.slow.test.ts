@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Redis } from 'ioredis';
 import t, { type Test } from '../../support/tap.ts';
 import { Client, collection, combine, defineMachine, definePart } from '../../../lib/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';

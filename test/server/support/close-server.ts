@@ -1,5 +1,5 @@
 import type { ServerState } from '../../../lib/server/connections/server-state.ts';
-import type { Server } from '../../../lib/server/index.ts';
+import type { Server } from '../../../lib/server.ts';
 import type { RequestMemory } from '../../../lib/server/memory/request-memory.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,6 +1,6 @@
 import type { Test } from 'tap';
-import { startServer } from '../../../lib/server/index.ts';
-import type { Server, ServerLimits, ServerOptions } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
+import type { Server, ServerLimits, ServerOptions } from '../../../lib/server.ts';
 import { closeServer } from './close-server.ts';
 import { FakeNode } from './fake-node.ts';
 

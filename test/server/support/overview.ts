@@ -1,6 +1,6 @@
 import type { Test } from 'tap';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
-import { startServer, type Server } from '../../../lib/server/index.ts';
+import { startServer, type Server } from '../../../lib/server.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';
 import { until } from '../../support/until.ts';
 import { ask } from './http.ts';

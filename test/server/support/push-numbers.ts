@@ -1,6 +1,6 @@
 // A worker: two million numbers in one push, by way of a server in a heap of its own.
 import { parentPort } from 'node:worker_threads';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { FakeNode } from './fake-node.ts';
 import { ask } from './http.ts';
 

@@ -1,5 +1,5 @@
 import type { RaftNode } from '../../../lib/built-in/node.ts';
-import { startServer, type Server, type ServerOptions } from '../../../lib/server/index.ts';
+import { startServer, type Server, type ServerOptions } from '../../../lib/server.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
 import type { Ending } from '../../support/ending.ts';
 import { closeServer } from './close-server.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import type { Test } from 'tap';
-import type { ServerLimits, ServerOptions } from '../../../lib/server/index.ts';
+import type { ServerLimits, ServerOptions } from '../../../lib/server.ts';
 import { authority, nodeCertificate } from '../../transport/certificates/support/certificate-files.ts';
 import type { KeyPair } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { openServer } from './open-server.ts';

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import type { Test } from 'tap';
 import t from '../../support/tap.ts';
-import { Client, type ClientOptions } from '../../../lib/client/index.ts';
+import { Client, type ClientOptions } from '../../../lib/client.ts';
 import { createAuthority, type KeyPair } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { testDir } from '../../support/test-dir.ts';
 import {

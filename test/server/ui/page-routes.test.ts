@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t from '../../support/tap.ts';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { root } from '../../support/root.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf } from '../support/http.ts';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';
 import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
-import { startServer } from '../../../lib/server/index.ts';
+import { startServer } from '../../../lib/server.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf, type HttpAnswer } from '../support/http.ts';

@@ -1,6 +1,6 @@
 // With any mix of calls of one client on a healthy cluster, no wait forms a circle, and a stuck read delays no other name.
 import t from '../../support/tap.ts';
-import type { Client } from '../../../lib/client/index.ts';
+import type { Client } from '../../../lib/client.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import type { QueryMeta } from '../../../lib/machine/state-machine.ts';

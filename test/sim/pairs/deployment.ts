@@ -2,7 +2,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { Random } from '../../../lib/core/random.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
-import { type Server, startServer } from '../../../lib/server/index.ts';
+import { type Server, startServer } from '../../../lib/server.ts';
 import { loadRest } from '../../../lib/server/http/http-gateway.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

@@ -1,4 +1,4 @@
-import type { HeldLock } from '../../../lib/client/index.ts';
+import type { HeldLock } from '../../../lib/client.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import type { LockHolder, LockState } from '../../../lib/data/locks/client/lock-codec.ts';

@@ -1,4 +1,4 @@
-import type { JobOptions } from '../../../lib/client/index.ts';
+import type { JobOptions } from '../../../lib/client.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { RELEASE_2 } from '../../../lib/machine/features.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';

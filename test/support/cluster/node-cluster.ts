@@ -9,7 +9,7 @@ import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { NodeOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import type { ProcessMemory } from '../../../lib/node/0-base/process-memory/process-memory.ts';
 import type { OpenEnvironment } from '../../../lib/node/start/bootstrap.ts';
-import { type Server, startServer } from '../../../lib/server/index.ts';
+import { type Server, startServer } from '../../../lib/server.ts';
 import type { Transport, TransportEvents } from '../../../lib/transport/transport.ts';
 import { type Logger, loggerTo } from '../../../lib/util/logger.ts';
 import { pause, systemRuntime } from '../../../lib/util/runtime.ts';

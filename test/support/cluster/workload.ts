@@ -1,4 +1,4 @@
-import { Client, type ReadLevelName } from '../../../lib/client/index.ts';
+import { Client, type ReadLevelName } from '../../../lib/client.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { awakeMs } from '../awake-clock.ts';
 import type { TestCluster } from './test-cluster.ts';

@@ -8,7 +8,7 @@ import {
 import { isMember } from '../../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../../core/types.ts';
 import { covers } from '../../../machine/features.ts';
-import { OLDEST_PEER_RELEASE } from '../../../version.ts';
+import { OLDEST_PEER_RELEASE } from '../../../util/version.ts';
 import type { Logger } from '../../../util/logger.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 

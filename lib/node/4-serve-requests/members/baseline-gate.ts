@@ -2,7 +2,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import type { Config, NodeId } from '../../../core/types.ts';
 import { Baseline } from '../../../machine/baseline.ts';
 import { covers } from '../../../machine/features.ts';
-import { OLDEST_PEER_RELEASE } from '../../../version.ts';
+import { OLDEST_PEER_RELEASE } from '../../../util/version.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { RequestRefusal } from '../../0-base/holds/node-hold.ts';
 import type { PendingReads } from '../reads/pending-reads.ts';

@@ -3,7 +3,7 @@ import { isVoter } from '../../../core/quorum.ts';
 import { isRecord } from '../../../machine/features.ts';
 import type { StateMachine } from '../../../machine/state-machine.ts';
 import { type Finding, warning } from '../../../util/finding.ts';
-import { VERSION } from '../../../version.ts';
+import { VERSION } from '../../../util/version.ts';
 import { isChanging, shownConfig } from '../../4-serve-requests/members/config-change.ts';
 import { quorumNow } from '../../4-serve-requests/members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';

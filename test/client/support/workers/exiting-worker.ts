@@ -1,5 +1,5 @@
 // A worker that calls `process.exit` right after its last value.
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { KINDS } from './kinds.ts';
 
 const [kindName, name, address] = process.argv.slice(2) as [string, string, string];

@@ -1,6 +1,6 @@
 // Outages, slow links, freezes and deaths, in virtual time.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 import type { Endpoint } from '../../../sim/pairs/host/virtual-sockets.ts';
 import {

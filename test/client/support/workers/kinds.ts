@@ -1,5 +1,5 @@
 import type { Test } from 'tap';
-import type { Client, Job } from '../../../../lib/client/index.ts';
+import type { Client, Job } from '../../../../lib/client.ts';
 
 /** For a queue, this is the job. */
 export interface HandlerContext {

@@ -4,7 +4,7 @@
  */
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../../lib/built-in/node.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 
 const { PEER_PORT, CLIENT_PORT, DATA_DIR } = process.env;
 try {

@@ -1,7 +1,7 @@
 // A replica of a shop, for `redeploy.ts`: node order-worker.js RELEASE EFFECTS_FILE ADDRESS…
 import { appendFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client, type WorkflowRun } from '../../../../lib/client/index.ts';
+import { Client, type WorkflowRun } from '../../../../lib/client.ts';
 
 const [release, effects, ...addresses] = process.argv.slice(2) as [string, string, ...string[]];
 const client = await Client.connect({ addresses, connectTimeoutMs: 120_000 });

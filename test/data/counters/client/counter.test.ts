@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 
 const node = await startOneNode(t);

@@ -1,6 +1,6 @@
 // @shares-process
 import t, { type Test } from '../../../support/tap.ts';
-import { Client, type Merged } from '../../../../lib/client/index.ts';
+import { Client, type Merged } from '../../../../lib/client.ts';
 import { FULL_DISK_BYTES, setFree } from '../../../node/support/disk-faults.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { until } from '../../../support/until.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t, { type Test } from '../../../support/tap.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
-import { Client, type Merged } from '../../../../lib/client/index.ts';
+import { Client, type Merged } from '../../../../lib/client.ts';
 import { RememberedKeys } from '../../../../lib/data/crdts/service/remembered-keys.ts';
 import { SimMemory } from '../../../../lib/testing/cluster/sim-memory.ts';
 import { PeerKind } from '../../../../protocol/constants.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { encodeAdminRequest } from '../../../../protocol/client/client-codec.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { MergedOp } from '../../../../lib/data/crdts/operations.ts';

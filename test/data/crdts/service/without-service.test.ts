@@ -1,7 +1,7 @@
 // @shares-process
 // The engine's node has no CRDTs, and loses none.
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode as EngineNode } from '../../../../lib/node/node.ts';
 import { memoryEnvironment } from '../../../support/cluster/memory-environment.ts';

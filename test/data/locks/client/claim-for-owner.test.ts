@@ -2,7 +2,7 @@
 import t from '../../../support/tap.ts';
 import { claimForOwner } from '../../../../lib/data/locks/client/claim-for-owner.ts';
 import { call, type PartCalls } from '../../../../lib/client/part-calls.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Locks } from '../../../../lib/data/locks/operations.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
-import { Client, type HeldLock } from '../../../../lib/client/index.ts';
+import { Client, type HeldLock } from '../../../../lib/client.ts';
 import { until } from '../../../support/until.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 

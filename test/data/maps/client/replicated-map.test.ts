@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client, type MapEvent, ReplicatedMap } from '../../../../lib/client/index.ts';
+import { Client, type MapEvent, ReplicatedMap } from '../../../../lib/client.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { until } from '../../../support/until.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';

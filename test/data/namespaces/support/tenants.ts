@@ -1,6 +1,6 @@
-import { Client, type ClientOptions } from '../../../../lib/client/index.ts';
+import { Client, type ClientOptions } from '../../../../lib/client.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
-import type { Server, ServerOptions } from '../../../../lib/server/index.ts';
+import type { Server, ServerOptions } from '../../../../lib/server.ts';
 import { AuthFile, type UserEntry } from '../../../server/access/support/auth-file.ts';
 import { RespClient } from '../../../server/resp/support/resp-client.ts';
 import { ask, type HttpAnswer, type HttpAsk } from '../../../server/support/http.ts';

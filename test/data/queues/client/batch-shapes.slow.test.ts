@@ -1,7 +1,7 @@
 // Each way to write a batch handler, crossed with each interruption at the fourth of ten jobs.
 import { once } from 'node:events';
 import t from '../../../support/tap.ts';
-import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
+import { Client, type Job, type JobQueue } from '../../../../lib/client.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
 

@@ -2,7 +2,7 @@
 // Workers that die, in virtual time.
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '../../../support/tap.ts';
-import { Client, type Job } from '../../../../lib/client/index.ts';
+import { Client, type Job } from '../../../../lib/client.ts';
 import { workOf } from '../../../../lib/machine/lookups.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 

@@ -1,7 +1,7 @@
 // What `process.exit` does to commands that are under way.
 import { execFile } from 'node:child_process';
 import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { modulePath } from '../../../support/module-path.ts';
 

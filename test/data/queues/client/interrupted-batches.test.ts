@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { runInNewContext } from 'node:vm';
 import t, { type Test } from '../../../support/tap.ts';
-import { Client, type Job, type JobQueue, UnrecoverableError } from '../../../../lib/client/index.ts';
+import { Client, type Job, type JobQueue, UnrecoverableError } from '../../../../lib/client.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
 import { heldFor } from '../../../extensions/workflows/support/rig.ts';

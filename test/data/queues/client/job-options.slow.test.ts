@@ -2,7 +2,7 @@
 // Results, progress, time limits, cancelling and failures, as workers and those who wait for them see them.
 import { once } from 'node:events';
 import t from '../../../support/tap.ts';
-import { Client, type Job, type JobQueue } from '../../../../lib/client/index.ts';
+import { Client, type Job, type JobQueue } from '../../../../lib/client.ts';
 import { describeFailure } from '../../../../lib/util/describe-failure.ts';
 import { reasonOf } from '../../../../lib/data/queues/client/failure.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client, type Job } from '../../../../lib/client/index.ts';
+import { Client, type Job } from '../../../../lib/client.ts';
 import { LocalChannel } from '../../../../lib/client/link/local-channel.ts';
 import type { ChannelEvents } from '../../../../lib/client/link/channel.ts';
 import { until } from '../../../support/until.ts';

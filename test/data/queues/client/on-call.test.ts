@@ -1,7 +1,7 @@
 // @shares-process
 // What whoever is on call does, through the client and over HTTP.
 import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { ask } from '../../../server/support/http.ts';
 import { until } from '../../../support/until.ts';

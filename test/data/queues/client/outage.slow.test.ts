@@ -2,7 +2,7 @@
 // Handlers that give up on the cluster while it is down, in virtual time.
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 
 const HANDLERS: Record<string, (client: Client) => Promise<unknown>> = {

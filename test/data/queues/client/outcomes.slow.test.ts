@@ -4,12 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '../../../support/tap.ts';
-import {
-  type Job,
-  type JobQueue,
-  UnrecoverableError,
-  type WorkOptions,
-} from '../../../../lib/client/index.ts';
+import { type Job, type JobQueue, UnrecoverableError, type WorkOptions } from '../../../../lib/client.ts';
 import { endingOf, OUTCOMES } from '../../../../lib/data/queues/client/worker/outcomes.ts';
 import { call } from '../../../../lib/client/part-calls.ts';
 import { Queues } from '../../../../lib/data/queues/operations.ts';

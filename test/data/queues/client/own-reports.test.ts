@@ -1,7 +1,7 @@
 // @shares-process
 // The rule for attempts, where the program settles its jobs itself.
 import t, { type Test } from '../../../support/tap.ts';
-import { Client, type Job, JobQueue } from '../../../../lib/client/index.ts';
+import { Client, type Job, JobQueue } from '../../../../lib/client.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';

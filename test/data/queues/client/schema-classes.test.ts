@@ -1,7 +1,7 @@
 // @shares-process
 // The type of a job's value says whether an instance arrives with its methods.
 import t from '../../../support/tap.ts';
-import type { JobQueue, StandardSchema } from '../../../../lib/client/index.ts';
+import type { JobQueue, StandardSchema } from '../../../../lib/client.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 
 class Money {

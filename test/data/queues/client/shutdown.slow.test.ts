@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Job, Queue, Worker } from 'bullmq';
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { createCordwoodBackend } from '../../../../lib/extensions/bullmq/public.ts';
 import { JobStore } from '../../../../lib/data/queues/state/job-store.ts';
 import { simulated } from '../support/simulated.ts';

@@ -3,7 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
-import type { PushOptions } from '../../../../lib/client/index.ts';
+import type { PushOptions } from '../../../../lib/client.ts';
 import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
 
 const GAP_MS = 5;

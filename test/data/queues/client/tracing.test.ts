@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
 import t from '../../../support/tap.ts';
-import type { Job } from '../../../../lib/client/index.ts';
+import type { Job } from '../../../../lib/client.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
 import { expectWarnings } from '../../../support/expect-warnings.ts';

@@ -2,17 +2,11 @@
 // What workers do at a time limit or a cancellation, and with results and batches.
 import { once } from 'node:events';
 import t, { type Test } from '../../../support/tap.ts';
-import {
-  Client,
-  type Job,
-  JobQueue,
-  UnrecoverableError,
-  type WorkOptions,
-} from '../../../../lib/client/index.ts';
+import { Client, type Job, JobQueue, UnrecoverableError, type WorkOptions } from '../../../../lib/client.ts';
 import { SharedAcks } from '../../../../lib/data/queues/client/shared-acks.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { collection, defineMachine, type StateMachine } from '../../../../lib/index.ts';
-import { combine, MapPart } from '../../../../lib/primitives/index.ts';
+import { combine, MapPart } from '../../../../lib/primitives.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { until } from '../../../support/until.ts';

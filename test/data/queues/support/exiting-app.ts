@@ -1,5 +1,5 @@
 // A program that calls `process.exit` as early as it can.
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 
 const [task, address] = process.argv.slice(2) as [string, string];
 const own =

@@ -1,4 +1,4 @@
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 
 /** Runs a program in virtual time, with two clients: one to look with, and one for the app. */

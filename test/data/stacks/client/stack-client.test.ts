@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { FakeCluster } from '../../../client/support/fake-cluster.ts';
 
 t.test('all stack operations work', async (t) => {

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import t from '../../../support/tap.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import type { Overview } from '../../../../lib/server/overview/overview.ts';
 import { withoutPromtool as skip } from '../../../deploy/support/promtool.ts';
 import { ask } from '../../../server/support/http.ts';

@@ -1,4 +1,4 @@
-import type { Client, Transaction } from '../../../../lib/client/index.ts';
+import type { Client, Transaction } from '../../../../lib/client.ts';
 import type { ReplicatedState } from '../../../../lib/machine/sessions/replicated-state.ts';
 import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
 import type { ReadViews } from '../../../../lib/machine/read-views.ts';

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { loadGrpc } from '../../../../lib/extensions/dapr/grpc.ts';
 import { type DaprServer, serveDapr } from '../../../../lib/extensions/dapr/serve-dapr.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';

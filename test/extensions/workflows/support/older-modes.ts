@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
-import type { WorkflowRun } from '../../../../lib/client/index.ts';
+import type { WorkflowRun } from '../../../../lib/client.ts';
 import type { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { root } from '../../../support/root.ts';
 import { until } from '../../../support/until.ts';

@@ -1,7 +1,7 @@
 // @shares-process
 // A program may serve a protocol of its own, and give the node a `Sink` for the answers.
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { MapOp } from '../../../../lib/data/maps/operations.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Kind, ReadLevel, Status } from '../../../../protocol/constants.ts';

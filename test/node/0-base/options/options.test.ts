@@ -1,9 +1,9 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../../lib/built-in/node.ts';
-import { type GivenLimits, startServer, type Server } from '../../../../lib/server/index.ts';
+import { type GivenLimits, startServer, type Server } from '../../../../lib/server.ts';
 import { testDir } from '../../../support/test-dir.ts';
 
 type Loose = Record<string, unknown>;

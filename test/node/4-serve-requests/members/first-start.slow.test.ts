@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { combine } from '../../../../lib/machine/combined/combine.ts';
 import { QueuePart } from '../../../../lib/data/queues/state/queue-part.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';

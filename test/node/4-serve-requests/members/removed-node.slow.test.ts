@@ -2,7 +2,7 @@
 import t from '../../../support/tap.ts';
 import { nodeTable } from '../../../../bin/cluster/node-table.ts';
 import { builtInMachine, Client } from '../../../../lib/index.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { ask, errorOf, raw } from '../../../server/support/http.ts';
 import { freePorts } from '../../../support/free-ports.ts';
 import { until } from '../../../support/until.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { LocalChannel } from '../../../../lib/client/link/local-channel.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
 import { encodeAdminRequest } from '../../../../protocol/client/client-codec.ts';

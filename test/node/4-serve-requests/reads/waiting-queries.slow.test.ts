@@ -1,8 +1,8 @@
 // @shares-process
 import t from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
-import { startServer, type Server } from '../../../../lib/server/index.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { startServer, type Server } from '../../../../lib/server.ts';
+import { Client } from '../../../../lib/client.ts';
 import { ReadLevel, Status } from '../../../../protocol/constants.ts';
 import { MapOp } from '../../../../lib/data/maps/operations.ts';
 import { until } from '../../../support/until.ts';

@@ -8,7 +8,7 @@ import type {
   ServiceDefinition,
 } from '../../../../lib/node/4-serve-requests/services/node-service.ts';
 import { info } from '../../../../lib/util/finding.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { until } from '../../../support/until.ts';
 import { memoryEnvironment } from '../../../support/cluster/memory-environment.ts';
 

@@ -1,7 +1,7 @@
 // @shares-process
 // In a stream of jobs, a worker's takes wait at the leader, and nothing else changes for it.
 import t, { type Test } from '../../../support/tap.ts';
-import type { Client } from '../../../../lib/client/index.ts';
+import type { Client } from '../../../../lib/client.ts';
 import { QueueOp } from '../../../../lib/data/queues/operations.ts';
 import { clientAddressOf } from '../../../../lib/testing/cluster/sim-network.ts';
 import { encodeAdminRequest, encodeCommand, setFlags } from '../../../../protocol/client/client-codec.ts';

@@ -3,7 +3,7 @@
 import t, { type Test } from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import { opOf } from '../../../../lib/bytes/msgpack-in-place.ts';
-import type { Job, JobQueue, WorkOptions } from '../../../../lib/client/index.ts';
+import type { Job, JobQueue, WorkOptions } from '../../../../lib/client.ts';
 import { QueueOp } from '../../../../lib/data/queues/operations.ts';
 import { EarlyCalls } from '../../../../lib/node/4-serve-requests/writes/early-calls.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';

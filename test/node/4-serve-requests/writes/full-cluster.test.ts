@@ -2,7 +2,7 @@
 // What a leader still accepts or answers while memory or disks are full.
 import { Socket } from 'node:net';
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { Stacks } from '../../../../lib/data/stacks/operations.ts';
 import type { OperationRequest } from '../../../../lib/operations/operation-request.ts';
 import { CALLER_LEFT, runWhileConnected } from '../../../../lib/operations/while-connected.ts';

@@ -1,6 +1,6 @@
 // @shares-process
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { MemoryDisk } from '../../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../../lib/log/snapshots/backup-file.ts';
 import { defineMachine } from '../../../../lib/machine/defined/define-machine.ts';

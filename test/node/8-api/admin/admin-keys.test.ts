@@ -1,7 +1,7 @@
 // @shares-process
 // Admin requests with an idempotency key run once, whatever happens between the attempts.
 import t, { type Test } from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import type { Config } from '../../../../lib/core/types.ts';
 import { encodeReceipt, isReceipt } from '../../../../lib/machine/sessions/receipt.ts';
 import { checkpointOf, mustNotUndo } from '../../../../lib/node/8-api/admin/membership-checkpoint.ts';

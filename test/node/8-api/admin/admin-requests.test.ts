@@ -1,7 +1,7 @@
 // @shares-process
 import { setImmediate } from 'node:timers/promises';
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { encodeAdminRequest } from '../../../../protocol/client/client-codec.ts';
 import { Lane, PeerKind, Status } from '../../../../protocol/constants.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';

@@ -2,7 +2,7 @@
 import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
 
 t.test('members can be added, promoted, removed and listed through any node', async (t) => {

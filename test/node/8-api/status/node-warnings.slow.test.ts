@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import t, { type Test } from '../../../support/tap.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { NodeWarnings } from '../../../../lib/node/8-api/status/node-warnings.ts';
 import { type Finding, FindingCodes, info, problem, warning } from '../../../../lib/util/finding.ts';
 import { type Logger, loggerTo, silent } from '../../../../lib/util/logger.ts';

@@ -7,7 +7,7 @@ import { freePorts } from '../../../support/free-ports.ts';
 import { testDir } from '../../../support/test-dir.ts';
 import { PATIENCE_MS, until } from '../../../support/until.ts';
 import { cpSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import type { Logger } from '../../../../lib/util/logger.ts';
 

@@ -2,7 +2,7 @@
 import { cpSync } from 'node:fs';
 import t from '../../../support/tap.ts';
 import { Client, type NodeOptions, RaftNode } from '../../../../lib/index.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { silent } from '../../../../lib/util/logger.ts';
 import { KEY, MemoryStore } from '../../../backup/support/memory-store.ts';
 import { run } from '../../../bin/support/run-command.ts';

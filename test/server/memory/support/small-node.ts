@@ -1,6 +1,6 @@
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import type { RaftNode } from '../../../../lib/node/node.ts';
-import { type Server, type ServerLimits, startServer } from '../../../../lib/server/index.ts';
+import { type Server, type ServerLimits, startServer } from '../../../../lib/server.ts';
 import type { RequestMemory } from '../../../../lib/server/memory/request-memory.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 import type { Test } from '../../../support/tap.ts';

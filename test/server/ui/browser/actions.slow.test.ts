@@ -1,8 +1,8 @@
 // One gesture does one thing, what is shown is current or marked as old, and results appear in the window.
 import t from '../../../support/tap.ts';
 import type { Locator, Page } from 'playwright-core';
-import { Client } from '../../../../lib/client/index.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { Client } from '../../../../lib/client.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { TestCluster } from '../../../support/cluster/test-cluster.ts';
 import { until } from '../../../support/until.ts';
 import { serveOneNode } from '../../support/serve-one-node.ts';

@@ -5,9 +5,9 @@ import type { AddressInfo } from 'node:net';
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import type { Locator, Page } from 'playwright-core';
 import t from '../../../support/tap.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { createCordwoodBackend } from '../../../../lib/extensions/bullmq/public.ts';
-import { createDashboard, startServer } from '../../../../lib/server/index.ts';
+import { createDashboard, startServer } from '../../../../lib/server.ts';
 import {
   createAuthority,
   issueCertificate,

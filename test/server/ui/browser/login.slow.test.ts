@@ -1,7 +1,7 @@
 // Logging in to the dashboard, in a real browser.
 import t from '../../../support/tap.ts';
 import type { Page } from 'playwright-core';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import {
   createAuthority,
   issueCertificate,

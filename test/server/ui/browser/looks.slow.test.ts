@@ -1,7 +1,7 @@
 // The dashboard on a small screen, in the dark, with the keyboard, and for a screen reader, on the worst of days.
 import t from '../../../support/tap.ts';
 import type { Page } from 'playwright-core';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { until } from '../../../support/until.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { badDay } from '../support/bad-day.ts';

@@ -1,7 +1,7 @@
 // What the dashboard shows of locks, elections, queues and counters, and what people may do with them.
 import t from '../../../support/tap.ts';
 import type { Locator, Page } from 'playwright-core';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { until } from '../../../support/until.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';
 import { serveOneNode } from '../../support/serve-one-node.ts';

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import type { Ending } from '../../../support/ending.ts';
 import { freePorts } from '../../../support/free-ports.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';

@@ -1,7 +1,7 @@
 // The picture of a stack, and the workers in its dialog.
 import t from '../../../support/tap.ts';
 import type { Locator, Page } from 'playwright-core';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { TestCluster } from '../../../support/cluster/test-cluster.ts';
 import { until } from '../../../support/until.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';

@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Page } from 'playwright-core';
 import t from '../../../support/tap.ts';
-import { type ServerOptions, startServer } from '../../../../lib/server/index.ts';
+import { type ServerOptions, startServer } from '../../../../lib/server.ts';
 import {
   createAuthority,
   issueCertificate,

@@ -1,7 +1,7 @@
 // Push, Pop and Top, on the Raft page and in the dialog of a stack.
 import t from '../../../support/tap.ts';
 import type { Locator, Page } from 'playwright-core';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { TestCluster } from '../../../support/cluster/test-cluster.ts';
 import { until } from '../../../support/until.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';

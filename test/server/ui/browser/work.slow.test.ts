@@ -1,9 +1,9 @@
 // The dashboard shows which of many queues is in trouble and why, without a click.
 import t from '../../../support/tap.ts';
-import { startServer } from '../../../../lib/server/index.ts';
+import { startServer } from '../../../../lib/server.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { TestBrowser } from '../support/browser.ts';
-import { Client } from '../../../../lib/client/index.ts';
+import { Client } from '../../../../lib/client.ts';
 import { call } from '../../../../lib/client/part-calls.ts';
 import { Queues } from '../../../../lib/data/queues/operations.ts';
 

@@ -1,7 +1,7 @@
 // @shares-process
 // What a program needs to finish a whole job with `stack.work`: transient errors, `tx.ack` and `untilEmpty`.
 import t from '../../../../support/tap.ts';
-import { Client, type StackHandlerContext } from '../../../../../lib/client/index.ts';
+import { Client, type StackHandlerContext } from '../../../../../lib/client.ts';
 import { MAX_RETURNS } from '../../../../../lib/data/stacks/client/worker/returned-values.ts';
 import type { Grant } from '../../../../../lib/operations/grants.ts';
 import { pause } from '../../../../../lib/util/runtime.ts';

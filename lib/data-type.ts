@@ -6,10 +6,10 @@ import {
   type Operations,
   operations as declareTable,
   type TableHead,
-} from '../../protocol/operations/operation.ts';
-import type { ClientCore } from '../client/client-core.ts';
-import type { QueryOptions, TakeOptions } from '../client/options.ts';
-import { call } from '../client/part-calls.ts';
+} from '../protocol/operations/operation.ts';
+import type { ClientCore } from './client/client-core.ts';
+import type { QueryOptions, TakeOptions } from './client/options.ts';
+import { call } from './client/part-calls.ts';
 
 export {
   data,
@@ -27,7 +27,7 @@ export {
   time,
   value,
   values,
-} from '../../protocol/operations/fields.ts';
+} from '../protocol/operations/fields.ts';
 export {
   type ApiView,
   type Datum,
@@ -44,12 +44,12 @@ export {
   type Table,
   tableOf,
   write,
-} from '../../protocol/operations/operation.ts';
-export type { Decode } from '../client/calls/call.ts';
-export { type DataType, defineDataType, type PartOf, type Run } from './data-type.ts';
-export { partsOf } from './machine-of.ts';
-export type { NamedCommand, RunOptions } from './run-options.ts';
-export { tablePart, type TablePartDefinition } from './table-part.ts';
+} from '../protocol/operations/operation.ts';
+export type { Decode } from './client/calls/call.ts';
+export { type DataType, defineDataType, type PartOf, type Run } from './operations/data-type.ts';
+export { partsOf } from './operations/machine-of.ts';
+export type { NamedCommand, RunOptions } from './operations/run-options.ts';
+export { tablePart, type TablePartDefinition } from './operations/table-part.ts';
 
 /** Declares a table of operations. */
 export function operations<Name extends string>(

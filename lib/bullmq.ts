@@ -3,10 +3,10 @@
  *
  * @module cordwood/bullmq
  */
-import type { ClientOptions } from '../client/options.ts';
-import type { Client } from './client.ts';
+import type { ClientOptions } from './client/options.ts';
+import type { Client } from './built-in/client.ts';
 
-export * from '../extensions/bullmq/public.ts';
+export * from './extensions/bullmq/public.ts';
 
 /** A `ConnectionOption` whose client has the methods of all built-in data types. */
 export type CordwoodConnection = Client | ClientOptions;

@@ -10,12 +10,12 @@
  *
  * @module cordwood/protocol
  */
-import { Limits as WireLimits } from './constants.ts';
-import { MAX_STACK_NAME_BYTES } from '../lib/data/stacks/operations.ts';
+import { Limits as WireLimits } from '../protocol/constants.ts';
+import { MAX_STACK_NAME_BYTES } from './data/stacks/operations.ts';
 
-export { type Address, type AddressDefaults, formatAddress, parseAddress } from './address.ts';
-export { ByteWriter } from './byte-writer.ts';
-export { Kind, PROTOCOL_VERSION, ReadLevel, Status } from './constants.ts';
+export { type Address, type AddressDefaults, formatAddress, parseAddress } from '../protocol/address.ts';
+export { ByteWriter } from '../protocol/byte-writer.ts';
+export { Kind, PROTOCOL_VERSION, ReadLevel, Status } from '../protocol/constants.ts';
 export {
   CordwoodError,
   type CordwoodErrorOptions,
@@ -23,14 +23,14 @@ export {
   ErrorCodes,
   errorCodeOfStatus,
   type Outcome,
-} from './errors.ts';
-export { CounterOp } from '../lib/data/counters/operations.ts';
-export { LockOp } from '../lib/data/locks/operations.ts';
-export { MapOp } from '../lib/data/maps/operations.ts';
-export { QueueOp } from '../lib/data/queues/operations.ts';
-export { StackOp } from '../lib/data/stacks/operations.ts';
-export { decodeValue, encodeValue, writeValue } from './msgpack/msgpack.ts';
-export { skipValue } from './msgpack/msgpack-scan.ts';
+} from '../protocol/errors.ts';
+export { CounterOp } from './data/counters/operations.ts';
+export { LockOp } from './data/locks/operations.ts';
+export { MapOp } from './data/maps/operations.ts';
+export { QueueOp } from './data/queues/operations.ts';
+export { StackOp } from './data/stacks/operations.ts';
+export { decodeValue, encodeValue, writeValue } from '../protocol/msgpack/msgpack.ts';
+export { skipValue } from '../protocol/msgpack/msgpack-scan.ts';
 
 /** Limits that are part of the protocol, including those of the state machines. Sizes in bytes. */
 export const Limits: {
