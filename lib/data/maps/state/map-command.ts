@@ -7,13 +7,10 @@ import {
   readUint,
   strLength,
 } from '../../../bytes/msgpack-in-place.ts';
-import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
 import { MAX_LOCK_NAME_BYTES } from '../../locks/operations.ts';
 import { MapOp, Maps, MAX_TRANSACTION_STEPS, TOO_MANY_STEPS, TRANSACTION_STEPS } from '../operations.ts';
 import { canBeDurable, hasDurableMark } from './durable-mark.ts';
 import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
-import { rangeOf } from './map-entries.ts';
-import { rangeUpToLast } from './map-reads.ts';
 
 const NO_CONDITION = 'A condition is [map, key, revision].';
 const NO_CHANGE = 'A change is [map, key, value, ttlMs], or [map, key] to delete.';
@@ -116,17 +113,14 @@ export class MapCommand {
     );
   }
 
-  /** See `IS_DISPOSABLE`. A transaction is disposable only if all its changes concern caches. */
-  whyCacheWrite(bytes: Uint8Array, start: number, end: number): string | null {
-    const op = this.reader.command(bytes, start, end);
-    const isCached = (isPut: boolean): boolean =>
-      this.key.isInCache &&
-      !(isPut && canBeDurable(this.key) && hasDurableMark(bytes, this.value.start, this.value.end));
-    const isCacheWrite =
-      op === MapOp.put
-        ? this.completeKey(this.keyInMap) && isCached(true)
-        : op === MapOp.transact && this.putBytes(bytes) > 0 && this.eachStep(bytes, this.steps, isCached);
-    if (!isCacheWrite) return null;
+  /** Whether the put or deletion that was read concerns an entry that may be evicted. */
+  isCached(bytes: Uint8Array, isPut: boolean): boolean {
+    const { key, value } = this;
+    return key.isInCache && !(isPut && canBeDurable(key) && hasDurableMark(bytes, value.start, value.end));
+  }
+
+  /** Returns the sentences of `IS_DISPOSABLE` for the key that was read. */
+  whyCacheWrite(): string {
     const prefix = this.key.cachePrefix;
     const ofKeyv =
       prefix === 'keyv:'
@@ -141,35 +135,6 @@ export class MapCommand {
   /** Returns the size of the key and the value that were read. */
   entryBytes(): number {
     return this.key.end + this.value.end - this.value.start;
-  }
-
-  /** See `FOOTPRINT`. */
-  footprint(part: object, bytes: Uint8Array, start: number, end: number): Footprint {
-    const spans: KeySpan[] = [];
-    let ttlMs = Infinity;
-    const addKey = (isPut: boolean): void => {
-      if (isPut && this.ttl.isGiven) ttlMs = Math.min(ttlMs, this.ttl.number);
-      const key = this.key.bytes.toString('latin1', TIME_BYTES, this.key.end);
-      spans.push({ part, from: key, to: key });
-    };
-    const op = opOf(bytes, start, end);
-    const isCondition = op === MapOp.expect || op === MapOp.expectRange;
-    if (this.reader[isCondition ? 'query' : 'command'](bytes, start, end) < 0) return { spans };
-    // Like expiry, eviction does not wait for transactions.
-    if (op === MapOp.trim) return { spans };
-    if (op === MapOp.transact) {
-      if (this.putBytes(bytes) >= 0) this.eachStep(bytes, this.steps, addKey);
-    } else if (op === MapOp.put || op === MapOp.delete || op === MapOp.expect) {
-      if (this.completeKey(this.keyInMap)) addKey(op === MapOp.put);
-    } else if (this.completeKey(this.prefix)) {
-      const { from, before } = isCondition ? rangeUpToLast(this.key, this.reader) : rangeOf(this.key, null);
-      spans.push({
-        part,
-        from: Buffer.from(from!).toString('latin1'),
-        to: Buffer.from(before!).toString('latin1'),
-      });
-    }
-    return { spans, ttlMs, isRenewal: op === MapOp.put && this.kept.number === 1 };
   }
 }
 

@@ -1,36 +1,19 @@
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
-import { MapOp } from '../operations.ts';
 import type { MapCommand } from './map-command.ts';
 import { TIME_BYTES } from './entry-key.ts';
 import { HEAD_BYTES, type MapEntries, rangeOf } from './map-entries.ts';
 
-/** Whether a command may run while space is short, because it adds nothing. */
-export function makesRoom(
-  maps: MapEntries,
-  command: MapCommand,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): boolean {
-  if (command.reader.makesRoom(bytes, start, end)) return true;
-  const op = command.reader.command(bytes, start, end);
-  return op === MapOp.put ? isRenewal(maps, command) : op === MapOp.transact && command.putBytes(bytes) === 0;
+/* By how many bytes a command that has been read would enlarge what is stored. */
+
+/** For a `clearAtOnce`. */
+export function growthOfClear(maps: MapEntries, command: MapCommand): number {
+  return command.completeKey(command.prefix)
+    ? -firstBytes(maps.entries.cursor(rangeOf(command.key, null)))
+    : 0;
 }
 
-/** Returns by how many bytes a command would enlarge what is stored, or `Infinity` if that is not known. */
-export function growthOfCommand(
-  maps: MapEntries,
-  command: MapCommand,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): number {
-  const op = command.reader.command(bytes, start, end);
-  if (op === MapOp.put || op === MapOp.delete)
-    return command.completeKey(command.keyInMap) ? storedGrowth(maps, command, op === MapOp.put) : Infinity;
-  if (op === MapOp.clearAtOnce && command.completeKey(command.prefix))
-    return -firstBytes(maps.entries.cursor(rangeOf(command.key, null)));
-  if (op !== MapOp.transact) return command.reader.makesRoom(bytes, start, end) ? 0 : Infinity;
+/** Returns `Infinity` if a step is not valid. */
+export function growthOfTransaction(maps: MapEntries, command: MapCommand, bytes: Uint8Array): number {
   if (command.putBytes(bytes) < 0) return Infinity;
   // Only the last change of each key counts.
   const byKey = new Map<string, number>();
@@ -50,13 +33,13 @@ export function growthOfChange(maps: MapEntries, command: MapCommand, isPut: boo
 }
 
 /** Like `growthOfChange`, with the head of an entry that comes or goes. */
-function storedGrowth(maps: MapEntries, command: MapCommand, isPut: boolean): number {
+export function storedGrowth(maps: MapEntries, command: MapCommand, isPut: boolean): number {
   const exists = maps.revisionOf(command.key) > 0;
   return growthOfChange(maps, command, isPut) + HEAD_BYTES * (Number(isPut) - Number(exists));
 }
 
 /** Whether the put that was read prolongs an entry and adds nothing. If that were refused, kept entries would end. */
-function isRenewal(maps: MapEntries, command: MapCommand): boolean {
+export function isRenewal(maps: MapEntries, command: MapCommand): boolean {
   if (!command.ttl.isGiven || !command.completeKey(command.keyInMap)) return false;
   return growthOfChange(maps, command, true) <= 0 && maps.entryEndMs > 0;
 }
