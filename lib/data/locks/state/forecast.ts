@@ -1,44 +1,63 @@
 import type { CommandReader } from '../../../bytes/command-reader.ts';
 import type { RunTime } from '../../../machine/shared/due-times.ts';
-import { LockOp, MAX_WAITING_LEASE_MS } from '../operations.ts';
+import { MAX_WAITING_LEASE_MS } from '../operations.ts';
 import { ClaimKey } from './claim.ts';
 import type { LockTable } from './lock-table.ts';
 
-/** A decoded lock command. */
-interface Command {
-  readonly op: number;
+/* These read what `LockPart.apply` would read, and change nothing (`LossHandling.reads`). */
+
+/** The command that was read last. Predictions get it with a completed key. */
+export interface LockCommand {
   readonly reader: CommandReader;
   readonly key: ClaimKey;
-  readonly runTime: RunTime;
-  /** False if it is in the log already. */
-  readonly isNew: boolean;
 }
 
-/** Reads what `LockPart.apply` would read, and changes nothing (`LossHandling.reads`). */
-export function readAhead(table: LockTable, command: Command): void {
-  const { key, op, reader } = command;
-  const { claim } = table;
+export function readAcquisition(table: LockTable, command: LockCommand, runTime: RunTime): void {
+  const { key } = command;
   const fresh = table.freshHolder(key);
-  if (op === LockOp.release) {
-    if (fresh === 'owner') return;
-    // An earlier command in the log may be about to make the claim, and releasing a fresh claim reads no
-    // page.
-    if (!command.isNew && fresh === null && !hasClaims(table, key)) return;
-    if (table.findClaim(key) && !claim.vanished) readRemoval(table, key);
-    return;
-  }
   table.readSettled(key);
-  const mayBeThere = op !== LockOp.acquire || hasClaims(table, key) || fresh !== null;
-  if (fresh !== 'owner' && !(mayBeThere && table.findClaim(key))) {
-    if (op === LockOp.acquire) readAddition(table, command, fresh !== null);
-    return;
-  }
-  if (claim.vanished) return;
-  if (op !== LockOp.withdraw) table.readTimers(key, command.runTime, leaseMsOf(reader, claim.token > 0));
-  else if (claim.token === 0 && claim.endMs === reader.slot('endMs').number) readRemoval(table, key);
+  const mayBeThere = hasClaims(table, key) || fresh !== null;
+  if (fresh === 'owner' || (mayBeThere && table.findClaim(key))) readNewLease(table, command, runTime);
+  else readAddition(table, command, runTime, fresh !== null);
 }
 
-function readAddition(table: LockTable, { key, reader, runTime }: Command, hasFreshHolder: boolean): void {
+export function readRenewal(table: LockTable, command: LockCommand, runTime: RunTime): void {
+  if (selectClaim(table, command.key)) readNewLease(table, command, runTime);
+}
+
+/** `isNew` is false if the command is in the log already. */
+export function readRelease(table: LockTable, { key }: LockCommand, isNew: boolean): void {
+  const fresh = table.freshHolder(key);
+  if (fresh === 'owner') return;
+  // An earlier command in the log may be about to make the claim, and releasing a fresh claim reads no page.
+  if (!isNew && fresh === null && !hasClaims(table, key)) return;
+  if (table.findClaim(key) && !table.claim.vanished) readRemoval(table, key);
+}
+
+export function readWithdrawal(table: LockTable, { key, reader }: LockCommand): void {
+  const { claim } = table;
+  if (!selectClaim(table, key) || claim.vanished) return;
+  if (claim.token === 0 && claim.endMs === reader.slot('endMs').number) readRemoval(table, key);
+}
+
+/** Returns false if there is no such claim. */
+function selectClaim(table: LockTable, key: ClaimKey): boolean {
+  const fresh = table.freshHolder(key);
+  table.readSettled(key);
+  return fresh === 'owner' || table.findClaim(key);
+}
+
+function readNewLease(table: LockTable, { key, reader }: LockCommand, runTime: RunTime): void {
+  const { token, vanished } = table.claim;
+  if (!vanished) table.readTimers(key, runTime, leaseMsOf(reader, token > 0));
+}
+
+function readAddition(
+  table: LockTable,
+  { key, reader }: LockCommand,
+  runTime: RunTime,
+  hasFreshHolder: boolean,
+): void {
   const permits = reader.slot('permits');
   const isFree =
     table.waiting === 0 && table.holders + Number(hasFreshHolder) < (permits.isGiven ? permits.number : 1);
