@@ -38,44 +38,16 @@ export class QueueForecast {
     this.#runTime = runTime;
   }
 
-  read(op: number, command: QueueCommand, bytes: Uint8Array, damage: readonly Place[]): void {
-    const isThere = this.#jobs.findQueue(this.#job, command.name);
-    if (op === QueueOp.push || op === QueueOp.pushMany) this.#push(op, command, bytes, isThere);
-    if (!isThere) return;
-    switch (op) {
-      case QueueOp.take:
-      case QueueOp.takeMany:
-        if (op === QueueOp.takeMany && command.ofFailed.number === 1) this.#claimNotice();
-        else this.#take(command, damage);
-        break;
-      case QueueOp.ack:
-      case QueueOp.extend:
-      case QueueOp.progress:
-      case QueueOp.giveBack:
-      case QueueOp.fail:
-        this.#report(op, command);
-        break;
-      case QueueOp.ackMany:
-        if (command.ofFailed.number !== 1 && command.values.number % 2 === 0) this.#ackMany(command, bytes);
-        break;
-      case QueueOp.cancel:
-        if (faultOfCancel(command) === null) this.#cancel(command);
-        break;
-      case QueueOp.retry:
-        this.#retry(command);
-        break;
-      case QueueOp.schedule:
-      case QueueOp.unschedule:
-      case QueueOp.advance:
-        this.#schedule(command.schedule, op === QueueOp.schedule);
-    }
+  /** Selects the command's queue, and returns whether it exists. Except for `push`, the predictions need it selected. */
+  findQueue({ name }: QueueCommand): boolean {
+    return this.#jobs.findQueue(this.#job, name);
   }
 
-  /** Like `read`, for an `advance` that the calendar has just computed. */
+  /** For an `advance` that the calendar has just computed. */
   readAdvance(queue: Text, name: Text, lastMs: number, addsJob: boolean): void {
     const [jobs, job] = [this.#jobs, this.#job];
     if (!jobs.findQueue(job, queue)) return;
-    this.#schedule(name);
+    this.schedule(name);
     jobs.timers.read(job.key, lastMs);
     if (!addsJob) return;
     jobs.runs.find(job.key);
@@ -84,7 +56,8 @@ export class QueueForecast {
     this.#enter(0, false);
   }
 
-  #push(op: number, command: QueueCommand, bytes: Uint8Array, isThere: boolean): void {
+  push(op: number, command: QueueCommand, bytes: Uint8Array): void {
+    const isThere = this.findQueue(command);
     const [jobs, job] = [this.#jobs, this.#job];
     const { delayMs, group, key, priority, runAtMs } = command;
     const original =
@@ -129,7 +102,7 @@ export class QueueForecast {
     }
   }
 
-  #take({ leaseMs }: QueueCommand, damage: readonly Place[]): void {
+  take({ leaseMs }: QueueCommand, damage: readonly Place[]): void {
     const [jobs, job] = [this.#jobs, this.#job];
     for (const place of damage) readIfWaiting(jobs, job, place);
     if (job.queue.ready === 0) return;
@@ -145,12 +118,12 @@ export class QueueForecast {
       jobs.timers.readNew(job.key, this.#runTime, leaseMs.number || job.queue.get(Head.leaseMs));
   }
 
-  #claimNotice(): void {
+  claimNotice(): void {
     const [jobs, job] = [this.#jobs, this.#job];
     if (jobs.notices.findFirst(job.key) && jobs.read(job, State.failed)) jobs.readBody(job);
   }
 
-  #report(op: number, command: QueueCommand): void {
+  report(op: number, command: QueueCommand): void {
     const [jobs, job] = [this.#jobs, this.#job];
     const { extras, key } = job;
     if (!this.#isTaken(command.id.number, command.token.number) || op === QueueOp.progress) return;
@@ -198,7 +171,8 @@ export class QueueForecast {
       this.#find(tables.delayed);
   }
 
-  #ackMany({ values }: QueueCommand, bytes: Uint8Array): void {
+  ackMany({ ofFailed, values }: QueueCommand, bytes: Uint8Array): void {
+    if (ofFailed.number === 1 || values.number % 2 === 1) return;
     let at = values.start;
     const next = (): number =>
       readUint(bytes, at, (at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth)));
@@ -210,7 +184,9 @@ export class QueueForecast {
     }
   }
 
-  #cancel({ id, key }: QueueCommand): void {
+  cancel(command: QueueCommand): void {
+    if (faultOfCancel(command) !== null) return;
+    const { id, key } = command;
     const [jobs, job] = [this.#jobs, this.#job];
     job.key.id = key.isGiven ? jobs.keys.idOf(job.key.queue, key) : id.number;
     if (!jobs.readAny(job) || job.state === State.taken) return;
@@ -219,7 +195,7 @@ export class QueueForecast {
     this.#freeKey();
   }
 
-  #retry({ from, id, ofDelayed }: QueueCommand): void {
+  retry({ from, id, ofDelayed }: QueueCommand): void {
     const [jobs, job] = [this.#jobs, this.#job];
     if (from.isGiven || ofDelayed.number === 1 || id.number === 0 || id.number >= JOB_IDS_END) return;
     job.key.id = id.number;
@@ -236,7 +212,7 @@ export class QueueForecast {
     if (job.queue.hasRules) jobs.groups.readArrival(job, job.extras.group, job.extras.priority);
   }
 
-  #schedule(name: Text, mayAdd = false): void {
+  schedule(name: Text, mayAdd = false): void {
     const [jobs, { body, key }] = [this.#jobs, this.#job];
     key.id = jobs.scheduleIds.idOf(key.queue, name);
     body.clear();
