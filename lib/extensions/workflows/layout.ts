@@ -292,6 +292,8 @@ export interface Head extends Routing {
         readonly count: number;
       }
     | undefined;
+  /** Set if the latest hold was for events that may not have been received: the place of the first. Only its `resume` passes them on. */
+  readonly doubted?: string | undefined;
   /** An operator has resumed the run. */
   readonly isResumed?: true | undefined;
   /**

@@ -331,8 +331,9 @@ export interface RunSteps<Events = AnyEvents> {
    * Restarts the run with a new input and an empty journal. It keeps its ID, and the events that it has not
    * received. Write `return run.continueAsNew(input)`.
    *
-   * If an event went to a callback or an `async` function that may only have returned it to the loser of a race, the run is
-   * held. `resume` then passes that event on.
+   * An event counts as received if this call or its `input` depends on it, or if a losing branch of `run.race` has waited for it
+   * and got it. An event that only reached other code, such as a callback or the loser of a `Promise.race`, holds the run, and
+   * `resume` passes it on. If that code has used the event, await the promise of `waitFor` again before this call.
    */
   continueAsNew(input: unknown): Promise<never>;
 }

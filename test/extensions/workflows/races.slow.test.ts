@@ -279,8 +279,16 @@ t.test('continueAsNew keeps the events that waits have taken and no code has rea
       (run, wait) => Promise.all([wait, run.step('a', () => 0).then(() => run.step('b', () => 0))]),
       [2],
     ],
-    handled: [(_, wait) => void wait.finally(() => 0), [2]],
-    'handled, with a catch': [(_, wait) => void wait.then(() => 0).catch(() => 0), [2]],
+    'awaited between other results': [
+      (run, wait) => Promise.all([run.sleep('early', 0), wait, run.sleep('late', 1000)]),
+      [2],
+    ],
+    'awaited by an item of a map': [
+      (run, wait) => run.map([0, 1], async (i) => (i === 0 ? wait : run.sleep('late', 1000))),
+      [2],
+    ],
+    'won a plain race': [(run, wait) => Promise.race([wait, run.sleep('late', 1000)]), [2]],
+    'handled, and awaited again': [(_, wait) => (void wait.then(() => 0).catch(() => 0), wait), [2]],
     'only caught': [(_, wait) => void wait.catch(() => 0), [1, 2]],
     'caught, and lost': [
       (run, wait) => {
@@ -351,6 +359,7 @@ t.test(
     };
     const lose = (run: WorkflowRun, stopped: Promise<unknown>): Promise<never> =>
       run.race('race', { stopped: () => stopped, due: () => 0 }).then(() => next(run));
+    let replays = 0;
     const first = (...all: Promise<unknown>[]) => Promise.race(all);
     const codes: Record<string, (run: WorkflowRun, isLast: boolean) => unknown> = {
       callback: (run, isLast) => (isLast ? run.waitFor('stop') : lose(run, run.waitFor('stop').then(String))),
@@ -370,6 +379,35 @@ t.test(
         await Promise.race([run.waitFor('stop'), run.step('due', () => 0)]);
         return next(run);
       },
+      'written by hand': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        await new Promise((resolve) => {
+          for (const one of [run.waitFor('stop'), run.step('due', () => 0)]) void one.then(resolve);
+        });
+        return next(run);
+      },
+      'a function that goes on, in a helper': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const stopped = async (): Promise<unknown> => [await run.waitFor('stop'), await run.now('when')];
+        await first(
+          stopped(),
+          run.step('due', () => 0),
+        );
+        return next(run);
+      },
+      'followed only by a step that had begun': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const slept = (async () => run.sleep('settle', DAY_MS))();
+        await first((async () => run.waitFor('stop'))(), Promise.resolve());
+        await slept;
+        return run.continueAsNew(true);
+      },
+      'with an input that differs in each replay': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        await first(run.waitFor('stop'), Promise.resolve());
+        await run.sleep('settle', DAY_MS);
+        return run.continueAsNew(++replays);
+      },
       'plain, in a helper': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         await first(
@@ -387,12 +425,66 @@ t.test(
       await flow.send(id, 'stop', 'too dear');
       await parked(flow);
       await clock.advance(2 * DAY_MS);
-      t.match(await heldFor(flow, id), /the event of the wait.*"stop" may only have reached the loser/, name);
+      t.match(
+        await heldFor(flow, id),
+        /the event of the wait "stop", which may only have reached the loser/,
+        name,
+      );
       await flow.resume(id);
       t.equal(await flow.result(id), 'too dear', name);
     }
   },
 );
+
+t.test('events that the next input depends on are received, also in long rounds', async (t) => {
+  const count = 300;
+  const voters = ['ann', 'bob', 'cid'];
+  const flow = client.workflow('received', async (run, got: unknown[] | null) => {
+    if (got !== null)
+      return [...got, await run.waitForAny('rest', ['plan', 'item', ...voters], { timeoutMs: 0 })];
+    let plan: unknown;
+    void run.waitFor('plan').then((value) => (plan = value));
+    const votes = await Promise.all(voters.map((voter) => run.waitFor(voter)));
+    const items = async (): Promise<void> => {
+      for (let i = 0; i < count; i++) await run.waitFor('item');
+    };
+    await Promise.all([items(), run.sleep('period', DAY_MS)]);
+    return run.continueAsNew([plan, votes]);
+  });
+  const id = await flow.start(null);
+  await flow.send(id, 'plan', 'large');
+  for (const [i, voter] of voters.entries()) await flow.send(id, voter, i + 1);
+  for (let i = 0; i < count; i++) await flow.send(id, 'item');
+  const { errors } = working(t, flow);
+  await parked(flow);
+  await clock.advance(2 * DAY_MS);
+  t.strictSame(errors, []);
+  t.strictSame(await flow.result(id), ['large', [1, 2, 3], null]);
+});
+
+t.test('resuming another hold does not pass a doubtful event on', async (t) => {
+  let hasBug = true;
+  const flow = client.workflow('held twice', async (run, isLast: boolean) => {
+    if (isLast) return run.waitFor('stop');
+    void run.waitFor('stop').then(() => 0);
+    await run.sleep('settle', DAY_MS);
+    await run.step('stop', () => {
+      if (hasBug) throw new TypeError('a bug');
+    });
+    return run.continueAsNew(true);
+  });
+  const id = await flow.start(false);
+  await flow.send(id, 'stop', 'too dear');
+  working(t, flow);
+  await parked(flow);
+  await clock.advance(2 * DAY_MS);
+  t.match(await heldFor(flow, id), /a bug/);
+  hasBug = false;
+  await flow.resume(id);
+  t.match(await heldFor(flow, id), /the event of the wait "stop"/);
+  await flow.resume(id);
+  t.equal(await flow.result(id), 'too dear');
+});
 
 t.test(
   'if the workers were away, a branch whose events have all come in time beats its deadline',

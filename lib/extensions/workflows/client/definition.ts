@@ -57,11 +57,6 @@ export class Definition {
   readonly undoesOnCancel: boolean;
   /** Names the workflow in the errors of its schemas. */
   readonly label: string;
-  /**
-   * `Promise.race` or `Promise.any`, if the source text of the code has one. The call cannot be detected at run time: its
-   * arguments are mostly promises of the program's own functions.
-   */
-  readonly plainRace: string | undefined;
   readonly #events: ReadonlyMap<string, StandardSchema> | undefined;
   #hash: string | undefined;
 
@@ -82,7 +77,6 @@ export class Definition {
     this.version = version;
     this.undoesOnCancel = undoOnCancel;
     this.label = `the workflow ${JSON.stringify(name)}`;
-    this.plainRace = /\bPromise\.(?:race|any)(?=\()/.exec(String(this.code))?.[0];
     this.#events =
       events &&
       new Map(Object.entries(events).map(([event, one]) => [event, asSchema(one, `events.${event}`)]));

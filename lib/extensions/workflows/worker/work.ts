@@ -149,11 +149,16 @@ export async function workOnRuns(
   if (failure !== undefined) throw failure.error;
 }
 
-function warnOfPlainRace({ plainRace, label }: Definition): void {
-  if (plainRace === undefined) return;
+/**
+ * Searches the source text, because the call cannot be detected at run time: its arguments are mostly
+ * promises of the program's own functions.
+ */
+function warnOfPlainRace({ code, label }: Definition): void {
+  const found = /\bPromise\.(?:race|any)(?=\()/.exec(String(code))?.[0];
+  if (found === undefined) return;
   warnOnce(
     'CORDWOOD_WORKFLOW_RACE',
-    `${label} uses ${plainRace}. To race steps, use run.race instead; otherwise a deployment can ` +
+    `${label} uses ${found}. To race steps, use run.race instead; otherwise a deployment can ` +
       'change the winner of a race that has been decided. Inside a single step the call is ' +
       'safe: move it into a separate function to silence this warning',
   );

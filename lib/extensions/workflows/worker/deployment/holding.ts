@@ -34,6 +34,7 @@ export function withHold(
     ...head,
     isDeclared: headShowsDeclared(head),
     tried: awaits === undefined ? tried : { step, code: definition.identity, atMs, count },
+    doubted: hold.doubted,
     held: {
       ...describeHold(hold),
       sinceMs: held?.sinceMs ?? atMs,

@@ -11,6 +11,7 @@ import { lossOf, lostRun, onlyJobLeft } from '../../errors.ts';
 import { type Head, isKnownFormat, type RunJob } from '../../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../../limits.ts';
 import { checkArrival, isRefusal } from '../execution/arrivals.ts';
+import { carryEvents } from './carry-events.ts';
 import { bury, conclude, failRun } from './conclude.ts';
 import type { WorkerContext } from '../context.ts';
 import { hasNewerWorkers } from '../deployment/deployments.ts';
@@ -107,6 +108,7 @@ async function execute(context: WorkerContext, journal: Journal): Promise<Ending
   });
   execution.run(() => callCode(execution, execution));
   let ending = await execution.ended;
+  if (ending.kind === 'continued') ending = await carryEvents(execution, ending);
   ending = await storable(definition, ending);
   const check = context.replayCheck();
   return check === undefined ? ending : testedEnding(check, execution, ending);

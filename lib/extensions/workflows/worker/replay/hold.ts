@@ -21,6 +21,8 @@ export interface HoldCause {
   readonly awaits?: Held['awaits'];
   /** See `Held`. */
   readonly beforeError?: string | undefined;
+  /** See `Head`. */
+  readonly doubted?: string | undefined;
 }
 
 const MAX_SHOWN = 20;
@@ -135,12 +137,18 @@ export function unawaited(place: string): HoldCause {
   return { kind: 'held', reason, step: parsePlace(place).name };
 }
 
-export function doubtfulEvent(place: string): HoldCause {
+export function doubtfulEvents(places: readonly string[]): HoldCause {
   const reason =
-    `the code calls continueAsNew, but the event of ${describePlace(place)} may only have reached the loser of a race. ` +
-    'Resume the run to pass the event to the next round. To prevent this hold, start the wait inside a branch of run.race. ' +
-    'If the code has used the event, await the promise of waitFor again before continueAsNew';
-  return { kind: 'held', reason, step: parsePlace(place).name };
+    `the code calls continueAsNew, but does not depend on the event of ${describePlaces(places)}, which may only have reached the ` +
+    'loser of a race. Resume the run to pass the event to the next round. To prevent this hold, start the wait inside a branch of ' +
+    'run.race. If the code has used the event, await the promise of waitFor again before continueAsNew';
+  return {
+    kind: 'held',
+    reason,
+    step: parsePlace(places[0]!).name,
+    awaits: 'a new worker',
+    doubted: places[0],
+  };
 }
 
 /** `what` continues a sentence whose subject is the step. */

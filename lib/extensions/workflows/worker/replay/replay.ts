@@ -13,7 +13,6 @@ import { Course, describePlace, hasEffect } from './course.ts';
 import {
   changedWait,
   divergence,
-  doubtfulEvent,
   hidesUndoing,
   type HoldCause,
   isIntended,
@@ -63,6 +62,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   /** Whether the function of a step is being called. */
   isInStep = false;
   readonly branches: Branches = new Branches();
+  readonly unread: UnreadEvents = new UnreadEvents(this.branches);
   readonly names: StepNames;
   readonly course: Course;
   readonly undoing: Undoing | undefined;
@@ -75,7 +75,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected ending: Ending | undefined;
   protected isOver = false;
   protected isTurnDue = false;
-  readonly #unread: UnreadEvents;
+  /** The place of a step whose result the code never gets. */
+  protected withheld: string | undefined;
   readonly #added: AddedSteps;
   /** The steps and children whose results the code has not received yet. */
   readonly #open = new Set<Step>();
@@ -104,7 +105,6 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.isRollback = version > definition.version;
     this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed);
     this.results = new ResultOrder(records.values(), undoFrom);
-    this.#unread = new UnreadEvents(this.branches, definition.plainRace !== undefined);
     this.#added = new AddedSteps(records.values(), this.results.highest);
     this.names = new StepNames(round, records);
     this.course = new Course(
@@ -175,8 +175,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const handOver = (ended: StepRecord): void => {
       this.#open.delete(step);
       this.names.close(step);
-      this.#unread.noteResult(step);
-      settle(ended);
+      this.unread.noteResult(step, ended);
+      if (place !== this.withheld) settle(ended);
     };
     const after =
       this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
@@ -206,7 +206,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       const added = journal.addedAt(place, call.added);
       this.admit(step, added === call.added ? call : { ...call, added });
     }
-    return events === undefined ? promise : (this.#unread.watch(step, promise) as Promise<Result>);
+    return events === undefined ? promise : (this.unread.watch(step, promise) as Promise<Result>);
   }
 
   #checkOrder(place: string, record: StepRecord | undefined): HoldCause | undefined {
@@ -320,14 +320,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.save(step, record, turn, messageKey);
   }
 
-  /** Ends the run as its code says, unless that has left out steps of the journal, has not awaited some, or may miss an event. */
+  /** Ends the run as its code says, unless that has left out steps of the journal, or has not awaited some. */
   conclude(ending: Ending): void {
     const open = this.openPlace;
-    const [doubtful] = ending.kind === 'continued' ? this.#unread.find().doubtful : [];
+    if (ending.kind === 'continued' && this.ending === undefined) this.unread.noteNeeded(this.#lastOrder);
     if (!this.course.isComplete) this.end(divergence('ends', this.course.missed));
-    else if (this.journal.isResumed) this.end(ending);
-    else if (open !== undefined) this.end(unawaited(open));
-    else this.end(doubtful === undefined ? ending : doubtfulEvent(doubtful.place));
+    else this.end(open === undefined || this.journal.isResumed ? ending : unawaited(open));
   }
 
   /** Returns the hold for an error of the code; undefined if the error needs no hold. */
@@ -372,7 +370,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected close(ending: Ending): void {
     this.isOver = true;
     this.branches.close();
-    this.#onEnd(ending.kind === 'continued' ? { ...ending, unread: this.#unread.list() } : ending);
+    this.#onEnd(ending);
   }
 
   protected planTurn(ended?: Step): void {

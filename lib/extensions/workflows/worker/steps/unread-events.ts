@@ -1,158 +1,111 @@
-import type { Message } from '../../layout.ts';
+import type { Message, StepRecord } from '../../layout.ts';
 import type { Branch, Branches } from './branch.ts';
 import { hasLost, type Step } from './step.ts';
 
 type Handler<Value, Result> = ((value: Value) => Result | PromiseLike<Result>) | null | undefined;
 
-/** One call of `then` on the promise of a wait, or on a promise that such a call has returned. */
-interface Read {
-  /** Undefined stands for code outside of all races. */
-  readonly reader: Branch | undefined;
-  /** How many races had ended. */
-  readonly at: number;
-  /** False for `catch`, which gets no event. */
-  readonly hasCallback: boolean;
-  /** The last read whose callback gets the event before this one. */
-  readonly earlier: Read | undefined;
-  /** Whether it is the `earlier` of another callback, so that it may only have passed the event on. */
-  isFollowed: boolean;
-}
-
-interface Watcher {
-  onRead(origin: Read | undefined, hasCallback: boolean): Read;
-  /** The promise has been given to `Promise.race` or `Promise.any`. */
-  onPlainRace(): void;
-}
-
 interface Wait {
-  /** Those with a callback. */
-  readonly reads: Read[];
-  /** How many races had ended when it got its result. */
-  endedAt?: number;
+  /** The branches that have awaited it, or have given it a callback. Undefined stands for code outside of all races. */
+  readonly readers: Set<Branch | undefined>;
+  isHandedOver: boolean;
 }
 
-/** A promise that tells when it is read, as do those that follow from it. Unlike with a plain one, `await` calls its `then`. */
-class WatchedPromise extends Promise<unknown> {
+/** A promise that records who reads it. Unlike with a plain one, `await` calls its `then`. */
+class WaitPromise extends Promise<unknown> {
   readonly #result: Promise<unknown>;
-  readonly #watcher: Watcher;
-  readonly #origin: Read | undefined;
+  readonly #wait: Wait;
+  readonly #branches: Branches;
 
-  constructor(result: Promise<unknown>, watcher: Watcher, origin?: Read) {
+  constructor(result: Promise<unknown>, wait: Wait, branches: Branches) {
     super(() => undefined);
     this.#result = result;
-    this.#watcher = watcher;
-    this.#origin = origin;
+    this.#wait = wait;
+    this.#branches = branches;
   }
 
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
   }
 
-  /**
-   * A race reads this from each of its promises. Its later call of `then` looks like that of an `await`, and the workflow's source
-   * does not show a race inside a helper, so the caller's frame is the only evidence.
-   */
-  override get ['constructor'](): typeof WatchedPromise {
-    if (#watcher in this && /^ +at Promise\.(?:race|any) \(<anonymous>\)$/m.test(new Error().stack ?? ''))
-      this.#watcher.onPlainRace();
-    return WatchedPromise;
-  }
-
   override then<Done = unknown, Failed = never>(
     onDone?: Handler<unknown, Done>,
     onFailed?: Handler<unknown, Failed>,
   ): Promise<Done | Failed> {
-    const read = this.#watcher.onRead(this.#origin, typeof onDone === 'function');
+    const reader = this.#branches.current;
     const result = this.#result;
-    const unlessLost = (): Promise<unknown> => (isLost(read) ? new Promise(() => undefined) : result);
-    const source =
-      read.earlier === undefined && read.reader !== undefined ? result.then(unlessLost, unlessLost) : result;
-    return new WatchedPromise(source.then(onDone, onFailed), this.#watcher, read) as Promise<Done | Failed>;
+    const unlessLost = (): Promise<unknown> =>
+      reader?.defeat === undefined ? result : new Promise(() => undefined);
+    const next = (reader === undefined ? result : result.then(unlessLost, unlessLost)).then(onDone, onFailed);
+    // A `catch` gets no event, and only passes it on.
+    if (typeof onDone !== 'function')
+      return new WaitPromise(next, this.#wait, this.#branches) as Promise<Done | Failed>;
+    this.#wait.readers.add(reader);
+    return next;
   }
 }
 
-/** The events that a round has taken, and may not have received. */
-export interface Unread {
-  /** No code has seen these. */
-  readonly unseen: readonly Step[];
-  /** A callback or an `async` function got these, and may have used them, or only returned them to the loser of a race. */
-  readonly doubtful: readonly Step[];
-}
-
 /**
- * Finds the events that waits have taken, and that have not provably reached the code. A wait that was begun before a race still
- * takes its event after it has lost, and `continueAsNew` would delete that with the journal.
+ * Sorts the events that the waits of a round have taken, because `continueAsNew` deletes them with the journal. A wait that has
+ * lost a race still takes its event, unless it was begun inside a branch of `run.race`.
  */
 export class UnreadEvents {
   readonly #branches: Branches;
-  #hasPlainRace: boolean;
   readonly #waits = new Map<Step, Wait>();
-  /** The races that have ended, in that order. */
-  readonly #races: Step[] = [];
+  /** By the order of a result: the order of the result in whose turn the code began that step. */
+  readonly #causes = new Map<number, number>();
+  /** The orders of the results that have led to `continueAsNew`. */
+  readonly #needed = new Set<number>();
 
-  /** @param hasPlainRace the code calls `Promise.race`, so any result may have ended a race */
-  constructor(branches: Branches, hasPlainRace: boolean) {
+  constructor(branches: Branches) {
     this.#branches = branches;
-    this.#hasPlainRace = hasPlainRace;
   }
 
   /** Returns the promise that the code gets for a wait. */
   watch(step: Step, result: Promise<unknown>): Promise<unknown> {
-    const wait: Wait = { reads: [] };
+    const wait: Wait = { readers: new Set(), isHandedOver: false };
     this.#waits.set(step, wait);
-    return new WatchedPromise(result, {
-      onRead: (origin, hasCallback) => {
-        const earlier = origin?.hasCallback === true ? origin : origin?.earlier;
-        if (earlier !== undefined && hasCallback) earlier.isFollowed = true;
-        const reader = this.#branches.current;
-        const read = { reader, at: this.#races.length, hasCallback, earlier, isFollowed: false };
-        if (hasCallback) wait.reads.push(read);
-        return read;
-      },
-      onPlainRace: () => (this.#hasPlainRace = true),
-    });
+    return new WaitPromise(result, wait, this.#branches);
   }
 
-  noteResult(step: Step): void {
+  noteResult(step: Step, { order, winner }: StepRecord): void {
     const wait = this.#waits.get(step);
-    if (wait !== undefined) wait.endedAt = this.#races.length;
-    if (this.#hasPlainRace || step.record!.winner !== undefined) this.#races.push(step);
+    if (wait !== undefined) wait.isHandedOver = true;
+    // A race shares the order of the result that has decided it.
+    if (winner === undefined) this.#causes.set(order!, step.after);
   }
 
-  /** A branch keeps what it had received before it lost. */
-  find(): Unread {
-    // A replay does not see the races inside a loser end, so they never count.
-    const counted = [0];
-    for (const race of this.#races) counted.push(counted.at(-1)! + Number(!hasLost(race)));
-    const [unseen, doubtful]: [Step[], Step[]] = [[], []];
-    for (const [step, { reads, endedAt }] of this.#waits) {
-      if (step.record?.event === undefined || (endedAt !== undefined && hasLost(step))) continue;
-      // A reader that was still waiting when a race ended may have been waiting for a loser.
-      const hasReceived = (read: Read): boolean =>
-        !read.isFollowed && !isLost(read) && counted[endedAt!]! <= counted[read.at]!;
-      if (endedAt === undefined || reads.every((read) => read.earlier !== undefined || isLost(read)))
-        unseen.push(step);
-      else if (!reads.some(hasReceived)) doubtful.push(step);
+  /** Records that the result with this order has led to `continueAsNew`, and so have the results that led to its step. */
+  noteNeeded(order: number): void {
+    for (let at = order; at > 0 && !this.#needed.has(at); at = this.#causes.get(at) ?? 0)
+      this.#needed.add(at);
+  }
+
+  isNeeded({ record }: Step): boolean {
+    return this.#needed.has(record!.order!);
+  }
+
+  /** Returns the waits whose events some code has seen, and the others. A branch keeps what it had received before it lost. */
+  sort(): { seen: Step[]; unseen: Step[] } {
+    const [seen, unseen]: [Step[], Step[]] = [[], []];
+    for (const [step, { readers, isHandedOver }] of this.#waits) {
+      if (step.record?.event === undefined || (isHandedOver && hasLost(step))) continue;
+      const isSeen = isHandedOver && readers.values().some((reader) => reader?.defeat === undefined);
+      (isSeen ? seen : unseen).push(step);
     }
-    return { unseen, doubtful };
-  }
-
-  /** Returns the events for the next round, in the order in which they were taken. */
-  list(): Message[] {
-    const { unseen, doubtful } = this.find();
-    return [...unseen, ...doubtful]
-      .map(({ record }) => record!)
-      .sort((a, b) => a.order! - b.order!)
-      .map(({ state, event, value, endedMs }) => ({
-        event,
-        value,
-        sentMs: endedMs!,
-        isChecked: state === 'done' || undefined,
-        isCarried: true,
-      }));
+    return { seen, unseen };
   }
 }
 
-function isLost({ reader }: Read): boolean {
-  return reader?.defeat !== undefined;
+/** Returns the events of these waits for the inbox of the next round, in the order in which they were taken. */
+export function asCarried(waits: readonly Step[]): Message[] {
+  return waits
+    .map(({ record }) => record!)
+    .sort((a, b) => a.order! - b.order!)
+    .map(({ state, event, value, endedMs }) => ({
+      event,
+      value,
+      sentMs: endedMs!,
+      isChecked: state === 'done' || undefined,
+      isCarried: true,
+    }));
 }
