@@ -5,6 +5,9 @@ import { BullConnection } from '../../../lib/extensions/bullmq/client/bull-conne
 import { Presence } from '../../../lib/extensions/bullmq/client/presence.ts';
 import { Listing } from '../../../lib/extensions/bullmq/state/calls.ts';
 import { Client } from '../../../lib/index.ts';
+import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
+import { startOneNode } from '../../support/cluster/one-node.ts';
+import { until } from '../../support/until.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 
 for (const namespace of [undefined, 'shop'])
@@ -54,4 +57,33 @@ t.test('a worker takes a long lease only once the leader takes its reports', asy
     await presence.leave();
     t.equal(Math.max(...leases), isAnswered ? Listing.longMs : Listing.briefMs);
   }
+});
+
+t.test('the renewal of a listing overtakes a write that waits', async (t) => {
+  const node = await startOneNode(t);
+  await using client = Client.local(node, { timeoutMs: 60_000 });
+  await using other = Client.local(node);
+  const validated = Promise.withResolvers<{ value: unknown }>();
+  const schema: StandardSchema = {
+    '~standard': { version: 1, vendor: 'test', validate: () => validated.promise },
+  };
+  const connection = BullConnection.of(client);
+  const reported = Promise.withResolvers<boolean>();
+  const presence = new Presence(
+    { send: connection.send.bind(connection), reportPresence: () => reported.promise } as never,
+    'q',
+  );
+  const observer = BullConnection.of(other);
+  const listed = async (): Promise<string[]> =>
+    (await observer.ask('clients', 'q', [], {})).map(([id]) => id);
+  await presence.enter('', {});
+  const [id] = await listed();
+  await observer.send('announce', 'q', [id!, '', 0], {});
+  const slow = client.map('slow', { schema }).put('key', 1);
+  reported.resolve(false);
+  await until('the worker is listed again', async () => (await listed()).length === 1);
+  validated.resolve({ value: 1 });
+  await slow;
+  await presence.leave();
+  t.strictSame(await listed(), []);
 });

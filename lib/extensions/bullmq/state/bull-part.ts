@@ -282,7 +282,8 @@ export class RulesPart extends CollectionPart {
 
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
-    return commandName(bytes, start, end) === 'extendLocks' ? RENEWAL_FOOTPRINT : NO_FOOTPRINT;
+    const command = commandName(bytes, start, end);
+    return command === 'extendLocks' || command === 'announce' ? RENEWAL_FOOTPRINT : NO_FOOTPRINT;
   }
 
   /** @internal */

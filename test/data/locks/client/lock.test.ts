@@ -2,6 +2,7 @@
 import t from '../../../support/tap.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
 import { Client, type HeldLock } from '../../../../lib/client.ts';
+import type { StandardSchema } from '../../../../lib/util/standard-schema.ts';
 import { until } from '../../../support/until.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 
@@ -46,6 +47,31 @@ t.test('one client at a time holds a lock, with growing tokens and in the order 
     waiting: 0,
     holders: [],
   });
+});
+
+t.test('a waiter renews its claim past a write that waits, and keeps its place', async (t) => {
+  await using own = Client.local(node, { timeoutMs: 60_000 });
+  const first = await client.lock('line').acquire();
+  const waiter = own.lock('line').acquire({ ttlMs: 1500 });
+  await waitingFor('line', 1);
+  const validated = Promise.withResolvers<{ value: unknown }>();
+  const schema: StandardSchema = {
+    '~standard': { version: 1, vendor: 'test', validate: () => validated.promise },
+  };
+  const slow = own.map('slow', { schema }).put('key', 1);
+  const later = other.lock('line').acquire();
+  await waitingFor('line', 2);
+  await client.map('clock').put('lease', 0, { ttlMs: 2500 });
+  await until('a lease has passed', async () => (await client.map('clock').get('lease')) === undefined);
+  t.equal((await client.lock('line').state()).waiting, 2);
+  validated.resolve({ value: 1 });
+  await slow;
+  await first.release();
+  const held = await waiter;
+  await held.release();
+  const last = await later;
+  t.ok(held.token < last.token);
+  await last.release();
 });
 
 t.test('a client can give up at once or after a while', async (t) => {
