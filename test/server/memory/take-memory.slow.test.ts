@@ -136,6 +136,28 @@ t.test('a refused take with a wait holds up no acknowledgement, and one without 
   t.strictSame(jobs.map((job) => numberOf(job!.value)).toSorted(), [1, 2]);
 });
 
+t.test('a refused take without a wait holds up no acknowledgement, and sees earlier pushes', async (t) => {
+  const { client, memory } = await serveSmallNode(t);
+  const queue = client.queue('q');
+  for (let n = 0; n < 4; n++) await queue.push(large(n));
+  const [first, second] = await queue.takeMany(2);
+  const release = holdTaken(memory);
+  t.teardown(release);
+  const abort = new AbortController();
+  const aborted = queue.take({ signal: abort.signal });
+  const taking = Promise.all([queue.push(large(4)), queue.take(), queue.takeMany(2)]);
+  await first!.ack();
+  t.ok(isRefusing(memory));
+  await second!.extend();
+  await second!.ack();
+  abort.abort(new Error('enough'));
+  await t.rejects(aborted, { message: /enough|abort/ });
+  t.hasStrict(await queue.status(), { waiting: 3, taken: 0 });
+  release();
+  const [, one, many] = await taking;
+  t.strictSame([one!, ...many].map((job) => numberOf(job.value)).toSorted(), [2, 3, 4]);
+});
+
 t.test('pops and moves are repeated by the client, and keep their values until then', async (t) => {
   const { node, server, client, memory } = await serveSmallNode(t);
   await using local = Client.local(node);
