@@ -386,7 +386,7 @@ t.test(
         });
         return next(run);
       },
-      'a function that goes on, in a helper': async (run, isLast) => {
+      'a function that continues, in a helper': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         const stopped = async (): Promise<unknown> => [await run.waitFor('stop'), await run.now('when')];
         await first(
