@@ -1,6 +1,5 @@
 import { CordwoodError } from '../../protocol/errors.ts';
-import { isRetryable } from './retry.ts';
-import { faultOf } from './whose-fault.ts';
+import { faultOf, isTransient } from '../../protocol/transient.ts';
 
 const MAX_DEPTH = 4;
 
@@ -12,9 +11,9 @@ const MAX_DEPTH = 4;
  */
 export function isOutage(thrown: unknown, isStopping = true): boolean {
   return isCausedBy(thrown, (error) => {
-    const fault = faultOf(error);
-    if (fault !== undefined) return fault !== 'program';
-    return error.code === 'CLOSED' ? isStopping : error.code === 'UNAUTHENTICATED' || isRetryable(error);
+    if (isTransient(error)) return true;
+    if (faultOf(error) !== undefined) return false;
+    return error.code === 'CLOSED' ? isStopping : error.code === 'UNAUTHENTICATED';
   });
 }
 

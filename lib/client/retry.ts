@@ -1,46 +1,8 @@
-import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { allowsResending, markRetryable } from '../../protocol/transient.ts';
 import { pause, type Runtime } from '../util/runtime.ts';
 
 const PAUSE_MS = 100;
-/**
- * Errors after which a request that may be repeated is sent again: another node can answer it, or the same one later.
- * None of them is a reason to end the caller's work:
- *
- * - `CONNECTION_LOST`, `NO_LEADER`, `NOT_LEADER`, `SHUTTING_DOWN`, `BUSY`, `TIMEOUT`: a node was restarted while a
- *   worker waited for its next job.
- * - `OUTCOME_UNKNOWN`, `SESSION_EXPIRED`: a suspended machine woke up while the last acknowledgement was in flight.
- *   Sending it again shows whether it was applied.
- * - `SESSION_FULL`: the answers to many calls were in flight at the same time.
- * - `DISK_FULL`: the leader transfers leadership to a node that has space.
- * - `MEMORY_FULL`: other clients remove data, such as the workers of a queue.
- *
- * All others mean that the same request would fail again, or that the client is closed. After `UNAUTHENTICATED` or
- * `UNSUPPORTED`, for example, a caller that kept trying would hide forever a problem that somebody must fix.
- */
-const RETRYABLE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'BUSY',
-  'CONNECTION_LOST',
-  'DISK_FULL',
-  'MEMORY_FULL',
-  'NO_LEADER',
-  'NOT_LEADER',
-  'OUTCOME_UNKNOWN',
-  'SESSION_EXPIRED',
-  'SESSION_FULL',
-  'SHUTTING_DOWN',
-  'TIMEOUT',
-]);
-
-/** Errors that are transient although their code does not say so. */
-const passing = new WeakSet<CordwoodError>();
-
-/**
- * Marks an error as transient, so that workers, cron jobs, locks and watches continue after it. This is for a
- * login that is refused while the token is being changed.
- */
-export function markRetryable(error: CordwoodError): void {
-  passing.add(error);
-}
 
 /** Errors of a client whose only node was removed from the cluster. */
 const ofRemovedNode = new WeakSet<CordwoodError>();
@@ -64,14 +26,14 @@ export function copyOfError(error: CordwoodError): CordwoodError {
     message,
     cause === undefined ? { outcome, reason } : { outcome, reason, cause },
   );
-  if (passing.has(error)) passing.add(copy);
+  if (allowsResending(error)) markRetryable(copy);
   if (ofRemovedNode.has(error)) ofRemovedNode.add(copy);
   return copy;
 }
 
 /** Whether a request may be repeated after this error. */
 export function isRetryable(error: unknown): boolean {
-  return CordwoodError.is(error) && (RETRYABLE.has(error.code) || passing.has(error));
+  return CordwoodError.is(error) && allowsResending(error);
 }
 
 /**

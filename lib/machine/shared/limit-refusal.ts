@@ -1,13 +1,10 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
+import { AT_LIMIT } from '../../../protocol/total-limits.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 
 /** The length of " of 9007199254740991 stacks". */
 export const MAX_LIMIT_DETAIL_BYTES = 27;
-const AT_LIMIT = {
-  stacks: 'The stacks have reached their limit.',
-  maps: 'The maps have reached their limit.',
-};
 const AT_LIMIT_BYTES = Object.values(AT_LIMIT).map((text) => new TextEncoder().encode(text));
 let areLimitsDetailed = false;
 
@@ -33,9 +30,4 @@ export function refuseAtLimit(
 /** Whether `body` is a refusal of `refuseAtLimit` without details, or a transaction's refusal that ends with one. */
 export function isAtLimit(body: Uint8Array): boolean {
   return AT_LIMIT_BYTES.some((text) => text.every((byte, i) => body[body.length - text.length + i] === byte));
-}
-
-/** Like `isAtLimit`, for the message of an error, which may add details. The texts are replicated answers, so they never change. */
-export function saysAtLimit(message: string): boolean {
-  return Object.values(AT_LIMIT).some((text) => message.includes(text.slice(0, -1)));
 }

@@ -74,7 +74,10 @@ for (const [name, isInTime] of [
       await shared.reload();
       await left;
       if (!isInTime) {
-        await t.rejects(app.stack('inbox').size({ timeoutMs: 500 }), { code: 'UNAUTHENTICATED' });
+        await t.rejects(app.stack('inbox').size({ timeoutMs: 500 }), {
+          code: 'UNAUTHENTICATED',
+          transient: true,
+        });
         const options = { timeoutMs: 500 };
         const together = [1, 2, 3].map(() => app.counter('calls').add(1, options).catch(isRetryable));
         t.strictSame(
