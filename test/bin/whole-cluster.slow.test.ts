@@ -6,6 +6,7 @@ import t from '../support/tap.ts';
 import type { Explanation } from '../../lib/node/8-api/status/explain.ts';
 import type { MembersView } from '../../lib/node/8-api/status/status.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
+import { until } from '../support/until.ts';
 import { CommandHost } from './support/run-command.ts';
 
 const cluster = await TestCluster.start(t);
@@ -36,7 +37,7 @@ t.test('members as JSON contains all data of the client, and the index for --if-
   const view = JSON.parse(stdout) as MembersView;
   const client = await cluster.client();
   const known = await client.admin.members();
-  t.strictSame(Object.keys(view).sort(), Object.keys(known).sort());
+  t.strictSame(Object.keys(view).sort(), [...Object.keys(known), 'nextId'].sort());
   t.strictSame(Object.keys(view.members[0]!).sort(), Object.keys(known.members[0]!).sort());
   t.match(view, { clusterId: known.clusterId, configIndex: known.configIndex, changing: false, retired: [] });
   t.ok(
@@ -126,4 +127,21 @@ t.test('explain asks the remaining nodes, and each answers for itself', async (t
   const text = await host.run(['explain', '--addr', two]);
   for (const address of cluster.addresses.filter((address) => address !== two))
     t.match(text.stdout, new RegExp(`^${address} does not answer$`, 'm'));
+});
+
+t.test('members shows the next free ID, which no member, waiting node or former member has', async (t) => {
+  const own = await TestCluster.start(t, { nodes: 1 });
+  const members = ['members', '--addr', own.addresses[0]!];
+  const shows = async (nextId: number, when: string): Promise<void> => {
+    t.match(JSON.parse((await host.run([...members, '--json'])).stdout), { nextId }, when);
+    t.match((await host.run(members, {}, true)).stdout, new RegExp(`^next ID\t${nextId}$`, 'm'), when);
+  };
+  await shows(2, 'after the members');
+  const { admin } = await own.client();
+  const added = await own.add([]);
+  await until('the new node to wait', async () => (await admin.members()).waiting.length > 0);
+  await shows(3, 'after a waiting node');
+  await admin.add({ id: added.id, address: own.peerAddress(added) });
+  await admin.remove(added.id);
+  await shows(3, 'after a former member');
 });
