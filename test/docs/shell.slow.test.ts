@@ -9,6 +9,7 @@ import { root } from '../support/root.ts';
 
 const ELSEWHERE = new Set([
   ...DATA_DOCUMENTS,
+  'docs/engine.md',
   'docs/operations.md',
   'docs/raft-experiments.md',
   'docs/tutorial.md',
