@@ -1,169 +1,163 @@
-// The undo recipe of the examples, on the five processes that `npm start` runs.
+// The editor of the examples. This process keeps the ledger of all actions, while editors and nodes are killed.
 import assert from 'node:assert/strict';
-import { isDeepStrictEqual } from 'node:util';
 import { runInThisContext } from 'node:vm';
 import t from '../../support/tap.ts';
-import { controlSocketPath, sendControl } from '../../../bin/local/control.ts';
-import { Client } from '../../../lib/client.ts';
-import { localLayout } from '../../../lib/command-line/addresses.ts';
+import type { Client } from '../../../lib/client.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
-import { PROGRAM } from '../../bin/support/run-command.ts';
-import { readDocument } from '../../docs/support/fences.ts';
-import { freePortRange } from '../../support/free-ports.ts';
-import { start } from '../../support/run-program.ts';
-import { testDir } from '../../support/test-dir.ts';
+import { killLeader, recipeOf, RecipeUser } from '../../docs/support/recipe.ts';
+import { Workplace } from '../../docs/support/workplace.ts';
+import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { until } from '../../support/until.ts';
 
-const ACTIONS = ['edit', 'undo', 'redo', 'list'] as const;
-type Action = (typeof ACTIONS)[number];
-type History = Record<Action, (state?: string) => Promise<unknown>>;
-type Call = readonly [action: Action, state?: string];
-/** The two stacks, top first. */
-type Model = Readonly<Record<'done' | 'undone', readonly string[]>>;
+interface Document {
+  readonly text: string;
+  readonly version: number;
+}
+type Action = readonly ['edit' | 'undo' | 'redo', string?];
+/** A document with its stacks, top first. */
+type Model = Document & Readonly<Record<'undo' | 'redo', readonly string[]>>;
+interface Entry {
+  readonly action: Action;
+  readonly key: string;
+  /** The highest version that was acknowledged when the action began. */
+  readonly after: number;
+  result?: Document;
+}
 
-const recipe = /^async function openHistory[^]*?^}/m.exec(readDocument('examples/undo-history.js'))![0];
-const openHistory = runInThisContext(`(${recipe})`) as (
-  client: Client,
-  name: string,
-  maxSize: number,
-) => Promise<History>;
-const MAX_SIZE = 5;
+const RECIPE = recipeOf('undo-history.js');
+const { change, view } = runInThisContext(`(() => { ${RECIPE}; return { change, view }; })()`) as {
+  change: (client: Client, id: string, action: Action) => Promise<Document>;
+  view: (client: Client, id: string) => AsyncGenerator<Document, void>;
+};
+const EDITOR = `${RECIPE}
+  for (;;) {
+    const { action, key } = await hear();
+    let result;
+    while (result === undefined)
+      result = await change(client, 'doc1', action, key).catch((error) => {
+        if (!error.transient) throw error;
+      });
+    tell(result);
+  }`;
 
-/** Returns what a call resolves to, and the stacks after it. */
-function apply({ done, undone }: Model, [action, state]: Call): [result: unknown, next: Model] {
-  switch (action) {
-    case 'edit':
-      return [undefined, { done: [state!, ...done].slice(0, MAX_SIZE), undone: [] }];
-    case 'undo':
-      return [done[0], { done: done.slice(1), undone: [...done.slice(0, 1), ...undone] }];
-    case 'redo':
-      return [undone[0], { done: [...undone.slice(0, 1), ...done], undone: undone.slice(1) }];
-    case 'list':
-      return [done, { done, undone }];
+function apply(model: Model, [name, text]: Action): Model {
+  const version = model.version + 1;
+  const saved = (stack: readonly string[]): string[] => [model.text, ...stack].slice(0, 3);
+  if (name === 'edit') return { text: text!, version, undo: saved(model.undo), redo: [] };
+  const [top, ...rest] = model[name];
+  if (top === undefined) return model;
+  return name === 'undo'
+    ? { text: top, version, undo: rest, redo: saved(model.redo) }
+    : { text: top, version, undo: saved(model.undo), redo: rest };
+}
+
+/** Returns the model at each version. Throws unless one action explains each version, and the others had nothing to do. */
+function replay(ledger: readonly Entry[]): Model[] {
+  const models: Model[] = [{ text: '', version: 0, undo: [], redo: [] }];
+  const byVersion = Map.groupBy(ledger, ({ result }) => result!.version);
+  for (const [version, entries] of [...byVersion].sort(([a], [b]) => a - b)) {
+    const fits = (first: Entry): boolean => {
+      const next = version === 0 ? models[0]! : apply(models.at(-1)!, first.action);
+      const isIdle = (entry: Entry): boolean => apply(next, entry.action) === next;
+      return (
+        next.version === version &&
+        entries.every((entry) => entry.result!.text === next.text && entry.after <= version) &&
+        entries.every((entry) => (entry === first && version > 0) || isIdle(entry))
+      );
+    };
+    const first = entries.find(fits);
+    assert(first, JSON.stringify({ model: models.at(-1), entries }));
+    if (version > 0) models.push(apply(models.at(-1)!, first.action));
   }
+  return models;
 }
 
-/** Whether some order of all calls, which keeps the order of each client, gives these results and ends with `end`. */
-function isExplained(model: Model, calls: Call[][], results: unknown[][], end: Model): boolean {
-  if (calls.every(({ length }) => length === 0)) return isDeepStrictEqual(model, end);
-  return calls.some(([call], client) => {
-    if (call === undefined) return false;
-    const [result, next] = apply(model, call);
-    const rest = <T>(lists: T[][]): T[][] => lists.with(client, lists[client]!.slice(1));
-    return (
-      isDeepStrictEqual(result, results[client]![0]) && isExplained(next, rest(calls), rest(results), end)
-    );
-  });
-}
+const cluster = await TestCluster.start(t);
+const client = await cluster.client();
 
-/** Returns a function that starts the given calls of each client together, and checks them against the model. */
-async function openChecked(clients: Client[], name: string): Promise<(...calls: Call[][]) => Promise<void>> {
-  const histories = await Promise.all(clients.map((client) => openHistory(client, name, MAX_SIZE)));
-  const read = (stack: string) => clients[0]!.stack<string>(`${name}/${stack}`).range();
-  let model: Model = { done: [], undone: [] };
-  return async (...calls) => {
-    const results = await Promise.all(
-      calls.map((own, client) =>
-        Promise.all(own.map(([action, state]) => histories[client]![action](state))),
-      ),
-    );
-    const [done, undone] = await Promise.all([read('history'), read('undone')]);
-    const end = { done, undone };
-    assert.ok(isExplained(model, calls, results, end), JSON.stringify({ model, calls, results, end }));
-    model = end;
-  };
-}
+t.test('each action has its effect exactly once, and a viewer sees every version', async (t) => {
+  const place = await Workplace.open(t);
+  const rng = new Random(1);
+  const ledger: Entry[] = [];
+  const open = new Map<RecipeUser<Document>, Entry>();
+  const ignored = new Set<RecipeUser<Document>>();
+  let [acknowledged, isEnding] = [0, false];
 
-t.test('the undo recipe', async (t) => {
-  const data = testDir(t);
-  const basePort = (await freePortRange(50)) + 1;
-  const up = start(process.execPath, [
-    PROGRAM,
-    'local',
-    'up',
-    '--base-port',
-    String(basePort),
-    '--data',
-    data,
-  ]);
-  t.teardown(async () => {
-    up.child.kill('SIGINT');
-    await up.finished;
-  });
-  await until(
-    () => up.stdout() + up.stderr(),
-    () => up.stdout().includes('Ctrl-C stops all nodes'),
-  );
-  const reports = async () => (await sendControl(controlSocketPath(data), { command: 'status' }))!.nodes!;
-  const addresses = localLayout(5, basePort).map(({ clientAddress }) => clientAddress);
-  const clients = await Promise.all([1, 2].map(() => Client.connect({ addresses, timeoutMs: 60_000 })));
-  t.teardown(() => Promise.all(clients.map((client) => client.close())));
+  function nextEntry(): Entry {
+    const name = pick(rng, ['edit', 'undo', 'undo', 'redo'] as const);
+    const key = `click ${ledger.length}`;
+    ledger.push({ action: name === 'edit' ? [name, key] : [name], key, after: acknowledged });
+    return ledger.at(-1)!;
+  }
 
-  const overlaps: Call[][] = [
-    [['edit', 'B'], ['undo']],
-    [['edit', 'B'], ['redo']],
-    [['edit', 'B'], ['list']],
-    [['undo'], ['edit', 'B']],
-    [['undo'], ['undo']],
-    [['undo'], ['redo']],
-    [['redo'], ['undo']],
-  ];
-  for (const calls of overlaps) {
-    const name = calls.map(([action]) => action).join(' and ');
-    await t.test(`${name} are started together`, async (t) => {
-      const run = await openChecked(clients, name);
-      const ways = { 'one client': [calls], 'two clients': calls.map((call) => [call]) };
-      for (const [way, shares] of Object.entries(ways)) {
-        for (let round = 0; round < 5; round++) {
-          for (const call of [['edit', 'Z'], ['edit', 'A'], ['edit', 'U'], ['undo']] as const)
-            await run([call]);
-          await run(...shares);
-        }
-        t.pass(way);
-      }
+  function startEditor(first: Entry): void {
+    const send = (entry: Entry): void => {
+      open.set(editor, entry);
+      editor.tell(entry);
+    };
+    const editor: RecipeUser<Document> = new RecipeUser(t, place, cluster, EDITOR, (result) => {
+      const entry = open.get(editor);
+      if (entry === undefined) return void ignored.add(editor);
+      entry.result = result;
+      acknowledged = Math.max(acknowledged, result.version);
+      if (isEnding) open.delete(editor);
+      else send(nextEntry());
     });
+    send(first);
   }
 
-  await t.test('a failed call does not stop the next one', async (t) => {
-    const history = await openHistory(clients[0]!, 'refused', MAX_SIZE);
-    const results = await Promise.allSettled([
-      history.edit('x'.repeat(5 * 2 ** 20)),
-      history.edit('A'),
-      history.list(),
-    ]);
-    t.match(results, [{ reason: { code: 'TOO_LARGE' } }, { status: 'fulfilled' }, { value: ['A'] }]);
-  });
+  /** Kills all editors, at once or after results that the ledger ignores. Their successors retry those actions. */
+  async function killEditors(isAtOnce: boolean): Promise<void> {
+    const editors = [...open];
+    open.clear();
+    if (!isAtOnce) await until('their results', () => editors.every(([editor]) => ignored.has(editor)));
+    await Promise.all(editors.map(([editor]) => editor.kill()));
+    for (const [, entry] of editors) startEditor(entry);
+  }
 
-  await t.test('overlapping calls of two clients match the model while two leaders are killed', async (t) => {
-    let [steps, isOver] = [0, false];
-    const write = async (seed: number): Promise<void> => {
-      const rng = new Random(seed);
-      const run = await openChecked(clients, `letter ${seed}`);
-      const someCalls = (): Call[] =>
-        Array.from({ length: pick(rng, [0, 1, 2, 3]) }, () => [pick(rng, ACTIONS), `state ${steps++}`]);
-      while (!isOver) await run(someCalls(), someCalls());
-    };
-    const progress = (from = steps) => until('more steps', () => steps > from + 200);
-    const killTwo = async (): Promise<void> => {
-      for (let kills = 0; kills < 2; kills++) {
-        await progress();
-        const leader = await until('a leader', async () =>
-          (await reports()).find(({ status }) => status?.role === 'leader'),
-        );
-        process.kill(leader.pid!, 'SIGKILL');
-      }
-      await progress();
-    };
-    await Promise.all(
-      [killTwo(), ...[1, 2, 3, 4, 5, 6].map(write)].map((task) => task.finally(() => (isOver = true))),
-    );
-    t.strictSame((await reports()).map(({ state }) => state === 'up').sort(), [
-      false,
-      false,
-      true,
-      true,
-      true,
-    ]);
-  });
+  const seen: Document[] = [];
+  const viewer = view(client, 'doc1');
+  const viewing = (async () => {
+    for await (const document of viewer) if (seen.push(document) && document.text === 'end') return;
+  })();
+  for (let count = 0; count < 3; count++) startEditor(nextEntry());
+  const progress = (from = acknowledged) => until('more versions', () => acknowledged > from + 30);
+  for (const withLeader of [false, true, false, true]) {
+    await progress();
+    await Promise.all([withLeader && killLeader(cluster), killEditors(withLeader)]);
+    for (const other of ['doc10', 'doc1/a']) await change(client, other, ['edit', 'of another document']);
+  }
+  await progress();
+  await killLeader(cluster);
+  await progress();
+  isEnding = true;
+  await until('all actions to end', () => open.size === 0);
+
+  const models = replay(ledger);
+  const { text, version, undo, redo } = models.at(-1)!;
+  t.strictSame(await client.map('documents').get('doc1/'), { text, version });
+  t.strictSame(await client.stack('doc1/undo').range(), undo);
+  t.strictSame(await client.stack('doc1/redo').range(), redo);
+  await change(client, 'doc1', ['edit', 'end']);
+  await viewing;
+  t.strictSame(
+    seen.slice(0, -1),
+    models.slice(seen[0]!.version).map(({ text, version }) => ({ text, version })),
+  );
 });
+
+t.test(
+  'a viewer that has fallen behind the retained changes continues with the current version',
+  async (t) => {
+    await change(client, 'slow', ['edit', 'first']);
+    const viewer = view(client, 'slow');
+    t.strictSame((await viewer.next()).value, { text: 'first', version: 1 });
+    // A node keeps 16 MiB of changes.
+    for (let count = 0; count < 100; count++) await change(client, 'slow', ['edit', 'x'.repeat(256 << 10)]);
+    const last = await change(client, 'slow', ['edit', 'last']);
+    const versions: number[] = [];
+    for await (const { version } of viewer) if (versions.push(version) && version === last.version) break;
+    t.ok(versions.length < last.version - 1, `it has skipped versions: ${versions.join()}`);
+  },
+);
