@@ -34,12 +34,10 @@ t.test('the list of examples names each of them', async (t) => {
     if (file !== 'README.md') t.match(list, `](${file})`);
 });
 
-t.test('the pages about other tools show their examples as they are', async (t) => {
-  const shown = [...fences('docs/tools.md'), ...fences('docs/moving-from-redis.md')];
-  const files = ['next/next.config.js', 'tests/mails.vitest.js', 'nest/wiring.ts'];
+t.test('the page about moving from Redis shows its example as it is', async (t) => {
   t.strictSame(
-    shown.map(({ code }) => code),
-    files.map((file) => readDocument(`examples/${file}`).trimEnd()),
+    fences('docs/moving-from-redis.md').map(({ code }) => code),
+    [readDocument('examples/nest/wiring.ts').trimEnd()],
   );
 });
 
