@@ -49,6 +49,7 @@ export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {
     name: 'sqlite',
     version: 1,
     keeps: [],
+    [Symbol.dispose]: () => work.lock.close(),
     apply: executor(false),
     query: executor(true),
     features,
@@ -130,7 +131,7 @@ function connect(file, timeMs, use) {
   }
 }
 
-/** Claims a file that no other machine uses, for as long as the result is referenced. */
+/** Claims a file that no other machine uses, until the result's `lock` is closed. */
 function claimEmptyFile(workDir, number = 1) {
   fs.mkdirSync(workDir, { recursive: true });
   const directory = `${fs.realpathSync(workDir)}/sqlite-working-copy-${number}`;

@@ -95,7 +95,7 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
   // Without keep-alive, no request meets a connection that the node is just closing.
   const agent = new Agent({ keepAlive: false });
   let isClosed = false;
-  void options.node.closed?.then(() => (isClosed = true));
+  void options.node.closed.then(() => (isClosed = true));
   const base = options.path?.replace(/\/$/, '');
 
   const forward = (request: AppRequest, response: ServerResponse, path: string): void => {

@@ -6,6 +6,7 @@ import type { OpenEnvironment } from '../node/start/bootstrap.ts';
 import { builtInMachine } from './machine.ts';
 import { SERVICES } from './services.ts';
 import { startThreadNode } from './thread/thread-node.ts';
+import { INTERNALS } from '../node/8-api/requests/internals.ts';
 
 /**
  * One member of a cluster: the replicated machine, its log and its connections to the other members. It is the engine's
@@ -52,6 +53,6 @@ export class RaftNode extends EngineNode {
 
   /** The status of this node's CRDTs; null if the node does not support CRDTs. */
   merged(): ServiceStatus | null {
-    return this.serviceStatus('merged');
+    return this[INTERNALS].serviceStatus('merged');
   }
 }

@@ -17,7 +17,7 @@ const OF_PARTS = ['ops', 'join', 'stepsOf'] as const;
 
 /** The optional members of a machine or a part, each with a test for its value. What is new goes into `abilities.ts`. */
 export const OPTIONAL_MEMBERS: Readonly<
-  Record<Exclude<keyof StateMachine, keyof MachineCore> | (typeof OF_PARTS)[number], Fits>
+  Record<Exclude<keyof StateMachine, keyof MachineCore | symbol> | (typeof OF_PARTS)[number], Fits>
 > = {
   dueMs: isFunction,
   tick: isFunction,

@@ -402,7 +402,15 @@ export interface StateMachine
     MachineStorage,
     MachineTransactions,
     MachineUpgrades,
-    MachineDescription {}
+    MachineDescription {
+  /**
+   * Releases the machine's resources. The node calls it after the last command and snapshot, before `node.close()`
+   * resolves, and also after a failed start. An error is only logged.
+   */
+  [Symbol.dispose]?(): void;
+  /** Like `Symbol.dispose`, and preferred if the machine has both. */
+  [Symbol.asyncDispose]?(): PromiseLike<void>;
+}
 
 /**
  * Passes a query to a machine, with the facts about its state. `StateMachine.query` does not declare them, because

@@ -16,15 +16,15 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { dropsNamespace, isAboutNamespaces } from '../bytes/namespace-reader.ts';
-import type { Requests } from '../node/8-api/requests/requests.ts';
+import type { LocalNode } from '../node/8-api/requests/requests.ts';
 import type { Sink } from '../node/0-base/loop/replies.ts';
-import { givenOf } from '../util/check-options.ts';
 import type { Permissions } from './permissions.ts';
 import type { QuotaState } from './quota.ts';
 import { READ_ONLY } from './roles.ts';
 import type { Scope } from './scope.ts';
 import { SessionOwners } from './session-owners.ts';
 import { nestedIn } from '../machine/nested.ts';
+import { INTERNALS } from '../node/8-api/requests/internals.ts';
 
 /** Why a request does not reach the node. It is certainly not executed. */
 export interface Refusal extends ErrorBody {
@@ -78,20 +78,20 @@ let spare: ByteWriter | null = null;
  */
 export class NamespaceView {
   scope: Scope;
-  readonly #node: Requests;
+  readonly #node: LocalNode;
   readonly #observer: ViewObserver | undefined;
   /** One for each user that the connection has had. Null if all sessions are the server's own. */
   readonly #owners: SessionOwners[] | null;
 
   /** @param hasOneConnection whether it serves one connection of a client, whose sessions must be its user's */
-  constructor(node: Requests, scope: Scope, hasOneConnection: boolean, observer?: ViewObserver) {
+  constructor(node: LocalNode, scope: Scope, hasOneConnection: boolean, observer?: ViewObserver) {
     this.#node = node;
     this.scope = scope;
     this.#owners = hasOneConnection ? [] : null;
     this.#observer = observer;
   }
 
-  /** See `Requests.submit`. */
+  /** See `LocalNode.submit`. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const owners = this.#ownersFor(sink);
     const quota = this.#quota();
@@ -111,7 +111,7 @@ export class NamespaceView {
     if (hasRefused) sink.flush();
   }
 
-  /** See `Requests.query`. */
+  /** See `LocalNode.query`. */
   query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const out = spare ?? new ByteWriter(4096);
     spare = null;
@@ -130,13 +130,13 @@ export class NamespaceView {
     sink.flush();
   }
 
-  /** See `Requests.queryNow`. A query that the scope refuses is left to `query`. */
+  /** See `ChannelInternals.queryNow`. A query that the scope refuses is left to `query`. */
   queryNow(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
     const out = spare ?? new ByteWriter(4096);
     spare = null;
     const isAnswered =
       this.#read(bytes, start, end, out) === null &&
-      this.#node.queryNow?.(out.buffer, 0, out.position, sink) === true;
+      this.#node[INTERNALS].queryNow(out.buffer, 0, out.position, sink);
     release(out);
     return isAnswered;
   }
@@ -165,9 +165,7 @@ export class NamespaceView {
 
   #quota(): QuotaState | null {
     const { quota, namespace } = this.scope;
-    if (quota === undefined) return null;
-    const machine = this.#node.replica?.machine;
-    return machine === undefined ? null : quota.stateOf(machine, namespace);
+    return quota === undefined ? null : quota.stateOf(this.#node[INTERNALS].replica.machine, namespace);
   }
 
   /** Adds the write frame `bytes[at, end)` to `out`, unless it is refused. */
@@ -204,7 +202,7 @@ export class NamespaceView {
     this.#wrap(bytes, command, end, out);
     endFrame(out, frame);
     if (quota === null || out.position <= quota.roomBytes) return null;
-    const replica = this.#node.replica!;
+    const replica = this.#node[INTERNALS].replica;
     // A repeat only fetches its first answer.
     if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return null;
     // Servers put back undelivered values through a scope without a quota, so this write is no such command.
@@ -281,7 +279,7 @@ export class NamespaceView {
     const request = decodeValue(bytes, start + FRAME_HEADER_BYTES, end) as Record<string, unknown>;
     const op = fields.string('op', 32);
     const isWait = op === 'waitToTake' || op === 'stopWaiting';
-    const isOfService = !isWait && this.#node.adminOps?.get(op)?.right === 'write';
+    const isOfService = !isWait && this.#node[INTERNALS].adminOps.get(op)?.right === 'write';
     if (isOfService && scope.namespace !== DEFAULT_NAMESPACE) return NOT_IN_MACHINE;
     if (op === 'work' && scope.permissions?.readsAll === false)
       return this.#denied(
@@ -320,7 +318,8 @@ export class NamespaceView {
   /** Returns why the scope does not allow a command or query. */
   #refusalOf(bytes: Uint8Array, start: number, end: number): Refusal | null {
     const { prefix, user, permissions, mayDrop } = this.scope;
-    if (prefix.length > 0 && nestedIn(this.#node.replica?.machine) === undefined) return NO_NAMESPACES;
+    if (prefix.length > 0 && nestedIn(this.#node[INTERNALS].replica.machine) === undefined)
+      return NO_NAMESPACES;
     if (user === undefined) return mayDrop || !dropsNamespace(bytes, start, end) ? null : NO_DROP;
     if (isAboutNamespaces(bytes, start, end)) return this.#denied('other namespaces');
     return permissions === undefined || permissions.allows(bytes, start, end)
@@ -379,33 +378,45 @@ function refusalFrom(run: () => Refusal | null): Refusal | null {
 }
 
 /** Returns a view of the node for an in-process client that is confined to `scope`. */
-export function nodeWithin(node: Requests, scope: Scope): Requests {
+export function nodeWithin(node: LocalNode, scope: Scope): LocalNode {
   const view = new NamespaceView(node, scope, false);
+  const whole = node[INTERNALS];
+  const { id, clusterId, maxFrameBytes, closed } = node;
+  const { adminOps, closeHooks, holdings, replica, restoredFrom } = whole;
   return {
+    id,
+    clusterId,
+    maxFrameBytes,
+    closed,
     submit: (bytes, start, end, sink) => view.submit(bytes, start, end, sink),
     query: (bytes, start, end, sink) => view.query(bytes, start, end, sink),
-    queryNow: (bytes, start, end, sink) => view.queryNow(bytes, start, end, sink),
     detach: (sink) => node.detach(sink),
     onRoom: (callback) => node.onRoom(callback),
     onLeader: (listener) => node.onLeader(listener),
-    status: () => node.status(),
     get saturated() {
       return node.saturated;
     },
     get leader() {
       return node.leader;
     },
-    get levels() {
-      return node.levels;
+    get failure() {
+      return node.failure;
     },
-    get clusterIdentity() {
-      return node.clusterIdentity;
+    [INTERNALS]: {
+      adminOps,
+      closeHooks,
+      holdings,
+      replica,
+      restoredFrom,
+      queryNow: (bytes, start, end, sink) => view.queryNow(bytes, start, end, sink),
+      onLevels: (listener) => whole.onLevels(listener),
+      service: (name) => whole.service(name),
+      get levels() {
+        return whole.levels;
+      },
+      get clusterIdentity() {
+        return whole.clusterIdentity;
+      },
     },
-    onLevels: (listener) => node.onLevels?.(listener) ?? (() => undefined),
-    ...givenOf({ replica: node.replica, keeps: node.keeps }),
-    whole: node,
-    clusterId: node.clusterId,
-    id: node.id,
-    maxFrameBytes: node.maxFrameBytes,
   };
 }

@@ -11,8 +11,9 @@ import { frameEnd } from '../../protocol/client/write-frame.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import type { Requests } from '../node/8-api/requests/requests.ts';
+import type { LocalNode } from '../node/8-api/requests/requests.ts';
 import type { Sink } from '../node/0-base/loop/replies.ts';
+import { INTERNALS } from '../node/8-api/requests/internals.ts';
 
 /** The size of the msgpack header that a session stores with its nonce. */
 const NONCE_HEADER_BYTES = 2;
@@ -25,13 +26,13 @@ const MAX_REMEMBERED = 64;
 export class SessionOwners implements Sink {
   readonly out: ByteWriter = new ByteWriter(64);
   readonly tag: Buffer;
-  readonly #node: Requests;
+  readonly #node: LocalNode;
   readonly #client: Sink;
   /** Sessions that are known to be the user's. This node may pass on the answer that opens one before it applies that. */
   readonly #own = new Set<number>();
   #last = 0;
 
-  constructor(node: Requests, client: Sink, tag: Buffer) {
+  constructor(node: LocalNode, client: Sink, tag: Buffer) {
     this.#node = node;
     this.#client = client;
     this.tag = tag;
@@ -41,7 +42,7 @@ export class SessionOwners implements Sink {
   check(session: number): Status {
     if (session === this.#last || session === 0) return Status.ok;
     if (!this.#own.has(session)) {
-      const nonce = this.#node.replica?.nonceOf(session);
+      const nonce = this.#node[INTERNALS].replica.nonceOf(session);
       if (nonce === undefined) return Status.busy;
       if (nonce?.startsWith(this.tag.toString('latin1'), NONCE_HEADER_BYTES) !== true)
         return Status.sessionExpired;

@@ -22,6 +22,7 @@ import { yieldToIo } from '../util/runtime.ts';
 import { isReplicaCurrent } from './current-replica.ts';
 import { NamespaceCheck, type NamespaceWork } from './namespace-check.ts';
 import { byUrgency, findingsOf } from './troubles.ts';
+import { INTERNALS } from '../node/8-api/requests/internals.ts';
 
 /** How many queues of a namespace a survey has at most. It has fewer if many namespaces are that large. */
 const [MIN_KEPT, MAX_KEPT, ALL_KEPT] = [500, 20_000, 100_000];
@@ -48,8 +49,8 @@ type WorkMonitorDeps = Pick<
 export const workHealth: ServiceDefinition = { name: WORK_SERVICE, create: (node) => new WorkMonitor(node) };
 
 /** Returns the monitor of a node; undefined if the node can have no queues. */
-export function workMonitorOf(node: Pick<Requests, 'service'>): WorkMonitor | undefined {
-  const service = node.service?.(WORK_SERVICE);
+export function workMonitorOf(node: Pick<Requests, typeof INTERNALS>): WorkMonitor | undefined {
+  const service = node[INTERNALS].service(WORK_SERVICE);
   return service !== undefined && 'survey' in service ? (service as WorkMonitor) : undefined;
 }
 

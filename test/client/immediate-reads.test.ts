@@ -5,6 +5,7 @@ import { ReadBudget } from '../../lib/node/4-serve-requests/reads/read-budget.ts
 import { NodeCluster } from '../support/cluster/node-cluster.ts';
 import t from '../support/tap.ts';
 import { pause, until } from '../support/until.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const cluster = await NodeCluster.start(t, 3, { machineOf: () => builtInMachine() });
 const leader = await cluster.leader();
@@ -35,7 +36,7 @@ for (const options of LEVELS) {
 
 t.test('linearizable reads skip maintenance, but do not keep it from running', async (t) => {
   const map = Client.local(follower).map('m');
-  const { pager } = follower.state;
+  const { pager } = follower[INTERNALS].state;
   const maintenance = t.capture(pager, 'work', pager.work.bind(pager));
   await until('a read without maintenance', async () => {
     maintenance();

@@ -10,6 +10,8 @@ import { Deployment } from '../sim/pairs/deployment.ts';
 import { BEFORE_LEVELS, RELEASE_0_13, RELEASE_0_2 } from '../sim/pairs/releases.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import { replacing } from '../support/replacing.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
+import { startServer } from '../../lib/server.ts';
 
 const newest = levelsIn(supportedFeatures(builtInMachine()));
 
@@ -79,11 +81,11 @@ t.test('a client of a new cluster can wait for the levels', async (t) => {
 
 t.test('a stand-in for a node must forward the members that it does not replace', async (t) => {
   const node = await startOneNode(t);
-  for (const member of ['levels', 'onLevels', 'service'])
-    t.throws(() => Client.local(replacing<Requests>(node, { [member]: undefined })), {
-      code: 'BAD_OPTION',
-      message: /Proxy that forwards/,
-    });
+  const partial = replacing<Requests>(node, { [INTERNALS]: undefined as never });
+  const refusal = { code: 'BAD_OPTION', message: /Proxy that forwards/ };
+  t.throws(() => Client.local(partial), refusal);
+  t.throws(() => Client.local(partial, { namespace: 'shop' }), refusal);
+  await t.rejects(startServer({ node: partial, listen: { port: 0 } }), refusal);
   await using client = Client.local(replacing<Requests>(node, { maxFrameBytes: 1 << 16 }));
   t.match(await client.rateLimiter('r', { limit: 1, perMs: 60_000 }).take('ann'), { allowed: true });
   await client.topic('news', { durable: false }).publish('hello');

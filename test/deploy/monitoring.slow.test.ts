@@ -18,6 +18,7 @@ import { readIdentities } from '../../lib/server/access/identities.ts';
 import { describeWork } from '../../lib/server/metrics/describe-work.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import { workMonitorOf } from '../../lib/work-health/work-monitor.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 interface Alarms {
   readonly groups: readonly {
@@ -78,9 +79,9 @@ t.before(async () => {
   await client.queue('mail').schedule('daily', { everyMs: 86_400_000 }, null);
   await client.workflow('order', () => undefined).start(null);
   await client.stack('logs').push('oak');
-  stacks.metrics!(sink, metrics, node.replica.machine, node);
-  describeWorkflows(sink, metrics, node.replica.machine);
-  describeNamespaces(sink, metrics, node.replica.machine);
+  stacks.metrics!(sink, metrics, node[INTERNALS].replica.machine, node);
+  describeWorkflows(sink, metrics, node[INTERNALS].replica.machine);
+  describeNamespaces(sink, metrics, node[INTERNALS].replica.machine);
   describeWork(sink, workMonitorOf(node)!.survey());
   const httpTotals = new HttpTotals();
   for (const method of ['GET', 'POST', 'PUT', 'DELETE'])

@@ -6,6 +6,7 @@ import { defaultLimits } from '../../lib/server/limits.ts';
 import { SimulatedCluster } from '../support/cluster/simulated-cluster.ts';
 import t from '../support/tap.ts';
 import { readDocument } from './support/fences.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const page = readDocument('docs/replicas.md');
 const section = page.slice(page.indexOf('## Stop a replica'), page.indexOf('## Where they run'));
@@ -45,7 +46,7 @@ t.test('an idle leader closes in that time beside a worker that never finishes',
   const idle = await cluster.untilLeader();
   const busy = cluster.followers[0]!;
   // This is how a stopped worker reports to its node. A real one would run on real timers.
-  busy.run(() => busy.raft!.closeHooks.note({}, 'finishing'));
+  busy.run(() => busy.raft![INTERNALS].closeHooks.note({}, 'finishing'));
   await cluster.run(1000);
 
   const startMs = cluster.nowMs;

@@ -8,6 +8,7 @@ import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { type MachineCosts, slowMachine } from '../node/support/slow-machine.ts';
 import { drainCallbacks } from './pairs/host/virtual-time.ts';
 import { SimulatedCluster } from '../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const WITH_SNAPSHOTS = { snapshotReplayMs: 200 };
 
@@ -65,7 +66,8 @@ class SlowCluster {
     node.start();
     const isCurrent = (): boolean => node.raft?.status().appliedIndex === leader.core.lastIndex;
     await simulation.until('the node has caught up', isCurrent, 200_000);
-    if (node.raft!.state.hash() !== leader.raft!.state.hash()) throw new Error('the states differ');
+    if (node.raft![INTERNALS].state.hash() !== leader.raft![INTERNALS].state.hash())
+      throw new Error('the states differ');
     return simulation.nowMs - startedMs;
   }
 
@@ -90,7 +92,7 @@ t.test('status and explain show the backlog on every node, until it is gone', as
   const trueMs = 50 * (commitIndex - appliedIndex);
   t.ok(trueMs > 5000 && Math.abs(backlogMs! / trueMs - 1) < 0.1, `${backlogMs} ms for ${trueMs} ms`);
   t.match(slow.raft!.explain().summary, /will take about \d+ s/);
-  t.equal(slow.raft!.telemetry.own().backlogMs, backlogMs);
+  t.equal(slow.raft![INTERNALS].telemetry.own().backlogMs, backlogMs);
   for (const { raft } of [leader, current]) {
     t.match(raft!.explain().summary, new RegExp(`node ${slow.id} is behind: it needs about \\d+ s`));
     t.ok(raft!.status().peers.find(({ id }) => id === slow.id)!.backlogMs! > 5000);
@@ -159,7 +161,7 @@ t.test('a paused follower applies its log', async (t) => {
   paused.resume();
   await cluster.in(paused, (raft) => raft.ready());
   t.equal(cluster.installs, 0);
-  t.equal(paused.raft!.state.hash(), leader.raft!.state.hash());
+  t.equal(paused.raft![INTERNALS].state.hash(), leader.raft![INTERNALS].state.hash());
 });
 
 for (const namespace of [undefined, 'created-meanwhile'])
@@ -251,7 +253,7 @@ t.test('a follower that is too slow for the load applies its log', async (t) => 
   await cluster.write(500);
   await cluster.in(slow, (raft) => raft.ready());
   t.equal(cluster.installs, 0);
-  t.equal(slow.raft!.state.hash(), leader.raft!.state.hash());
+  t.equal(slow.raft![INTERNALS].state.hash(), leader.raft![INTERNALS].state.hash());
   slow.crash(true);
   await cluster.catchUp(slow);
 });

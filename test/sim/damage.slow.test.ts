@@ -6,6 +6,7 @@ import { systemError } from '../../lib/log/disk/disk-error.ts';
 import { asIfLarge, all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { valueOf } from './support/paged-cluster.ts';
 import { isValueOf, rot } from './support/rot.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 t.test('rot in different values on all nodes is repaired value by value', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(30);
@@ -27,7 +28,7 @@ t.test(
   async (t) => {
     const cluster = await new DamagedCluster(3).withValues(30);
     const [first, ...others] = cluster.nodes;
-    const { slabBytes } = first!.raft!.state.pager;
+    const { slabBytes } = first!.raft![INTERNALS].state.pager;
     t.ok(rot(first!, ({ span }) => span === null) > 0);
     for (const [i, node] of others.entries())
       rot(node, (place) => upTo(15).some((n) => isValueOf(place, keyOf(2 * n + i))));
@@ -36,21 +37,21 @@ t.test(
     t.strictSame(await cluster.unread(30), []);
     t.equal(cluster.count('snapshots installed'), 0);
     t.equal(cluster.count('rewinds'), 0);
-    t.ok(first!.raft!.state.pager.slabBytes < slabBytes + 20_000);
+    t.ok(first!.raft![INTERNALS].state.pager.slabBytes < slabBytes + 20_000);
   },
 );
 
 t.test('the old values of a repaired leaf do not return with a restart', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(30);
   const node = cluster.nodes[0]!;
-  const { slabBytes } = node.raft!.state.pager;
+  const { slabBytes } = node.raft![INTERNALS].state.pager;
   t.ok(rot(node, ({ span }, { part }) => span === null && part.machine.name === 'map') > 0);
   await cluster.healed();
   await cluster.simulation.run(500);
   node.crash(true);
   await cluster.put(1);
   await cluster.verify();
-  t.ok(node.raft!.state.pager.slabBytes < slabBytes + 20_000);
+  t.ok(node.raft![INTERNALS].state.pager.slabBytes < slabBytes + 20_000);
 });
 
 t.test('inner pages, values of several slabs and stacks are repaired', async (t) => {
@@ -171,7 +172,7 @@ t.test('a follower catches up from a leader with a lost value', async (t) => {
   away.start();
   await cluster.simulation.until(
     'the follower',
-    () => away.raft?.state.appliedIndex === leader.core.lastIndex,
+    () => away.raft?.[INTERNALS].state.appliedIndex === leader.core.lastIndex,
     30_000,
   );
   t.equal(cluster.count('snapshots installed'), 1);
@@ -232,7 +233,7 @@ t.test('a disk that fails for six election timeouts is named, and nothing is cal
 
 t.test('a backup waits for the repair of what it meets, and makes the node wait for no read', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(30);
-  const { pager } = cluster.leader.raft!.state;
+  const { pager } = cluster.leader.raft![INTERNALS].state;
   const { reads } = pager;
   t.strictSame(await cluster.lostInBackup(), []);
   t.equal(pager.reads, reads);
@@ -246,7 +247,7 @@ t.test('a scan of a slow disk makes the node wait for a few reads only', async (
   const scattered = upTo(150).map((n) => (n * 67) % 150);
   await cluster.done(scattered.map((n) => map.put(keyOf(n).padEnd(300), valueOf(n))));
   await cluster.saveAll();
-  const { pager } = cluster.leader.raft!.state;
+  const { pager } = cluster.leader.raft![INTERNALS].state;
   Object.defineProperty(pager.files!.device, 'waitedMs', { get: () => pager.reads });
   const { reads } = pager;
   const entries = await cluster.one(all(map.list()));

@@ -10,6 +10,7 @@ import { adviceOf, caughtUp, leaveBehind, loseValue, rotValue, VALUE } from './s
 import { changeBytes, entriesOnDisk } from './support/log-rot.ts';
 import { pageFilesOf, valueOf } from './support/paged-cluster.ts';
 import { rot } from './support/rot.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 for (const isDamaged of [false, true])
   t.test(`its state is saved until a vacuum, with damage of its own: ${isDamaged}`, async (t) => {
@@ -30,14 +31,14 @@ for (const isDamaged of [false, true])
     away.start();
     await simulation.until(
       'the follower',
-      () => away.raft?.state.appliedIndex === leader.core.lastIndex,
+      () => away.raft?.[INTERNALS].state.appliedIndex === leader.core.lastIndex,
       30_000,
     );
     away.crash(true);
     away.start();
     await simulation.until(
       'its start',
-      () => away.raft?.state.appliedIndex === leader.core.lastIndex,
+      () => away.raft?.[INTERNALS].state.appliedIndex === leader.core.lastIndex,
       30_000,
     );
     const path = adviceOf(away)!.split(' ')[0]!;
@@ -114,7 +115,7 @@ t.test('a half changed state without a snapshot is saved after a restart', async
   const away = cluster.nodes[cluster.leader.id % 3]!;
   t.ok(rot(away, (_, { content }) => content.layout === 'stacks'));
   const popped = client.stack('s').pop();
-  await simulation.until('the damage', () => away.raft!.state.pager.lost !== null, 5000);
+  await simulation.until('the damage', () => away.raft![INTERNALS].state.pager.lost !== null, 5000);
   restore();
   const others = cluster.nodes.filter((node) => node !== away);
   away.pause();

@@ -13,6 +13,7 @@ import { namespacePrefix } from '../../protocol/namespaces.ts';
 import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { valueOf } from './support/paged-cluster.ts';
 import { forgetReadAhead, isLeafOf, rot } from './support/rot.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 function findingOf({ leader }: DamagedCluster, text: RegExp): string | undefined {
   return leader.raft!.explain().findings.find(({ message }) => text.test(message))?.message;
@@ -33,7 +34,7 @@ for (const [nodes, bad, good, owner] of [
         client.command(Buffer.concat([prefix, encodeValue([MapOp.put, 'v', 'k', 1, null, ttlMs])])),
       );
     const ended = (): number =>
-      [...pagedPartsOf(cluster.leader.raft!.state.machine)].reduce(
+      [...pagedPartsOf(cluster.leader.raft![INTERNALS].state.machine)].reduce(
         (sum, { machine }) => sum + (machine.counts?.()['map_ended_total'] ?? 0),
         0,
       );

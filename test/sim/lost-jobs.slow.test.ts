@@ -8,6 +8,7 @@ import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { pageFilesOf, valueOf } from './support/paged-cluster.ts';
 import { forgetReadAhead, rot } from './support/rot.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const rotJob = (node: SimNode, id: number): number =>
   rot(node, (place, store) => describePlace(store, place) === `job ${id} in the queue "q"`);
@@ -157,7 +158,7 @@ for (const nodes of [1, 3])
     }
     t.strictSame(await cluster.done([client.stack('s').popMany(40)]), [values.toReversed()]);
     t.equal((await drain(cluster)).length, 40);
-    t.ok(cluster.leader.raft!.state.pager.files!.corrector.count > 0);
+    t.ok(cluster.leader.raft![INTERNALS].state.pager.files!.corrector.count > 0);
     t.equal(cluster.count('rewinds'), 0);
     await cluster.healed();
   });
@@ -188,10 +189,14 @@ for (const [nodes, restarts] of [
         );
     const takes = upTo(12).flatMap((n) => [take(n, 'q'), take(n, 'other')]);
     const last = cluster.nodes.at(-1)!;
-    await simulation.until('a refusal', () => last.raft!.state.refusals.recorded.commands.length > 0, 30_000);
+    await simulation.until(
+      'a refusal',
+      () => last.raft![INTERNALS].state.refusals.recorded.commands.length > 0,
+      30_000,
+    );
     if (nodes > 1)
       t.ok(
-        new Set(last.raft!.state.refusals.agreed.map(({ index }) => index)).size > 1,
+        new Set(last.raft![INTERNALS].state.refusals.agreed.map(({ index }) => index)).size > 1,
         'in several entries',
       );
     if (restarts) last.crash(false);

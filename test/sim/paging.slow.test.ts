@@ -5,6 +5,7 @@ import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { ORDER_LEVEL } from '../../lib/machine/engine-levels.ts';
 import { engineLevelIn, supportedFeatures } from '../../lib/machine/features.ts';
 import { damageAll, pageBytesOf, PagedCluster, pageFilesOf, valueOf } from './support/paged-cluster.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const BEFORE_THE_LEVEL = supportedFeatures(builtInMachine());
 
@@ -20,7 +21,7 @@ t.test('a single node loses nothing, at whichever call its disk or its power fai
   node.failDisk(Infinity, 'short');
   await cluster.verify();
   t.ok(cluster.simulation.counts.get('starts')! > 8, `${cluster.simulation.counts.get('starts')} starts`);
-  t.ok(node.raft!.state.pager.status.misses > 50);
+  t.ok(node.raft![INTERNALS].state.pager.status.misses > 50);
 });
 
 t.test(
@@ -112,7 +113,7 @@ t.test('a single node replaces damaged pages that are in its memory', async (t) 
   await cluster.put(1);
   await cluster.simulation.run(100);
   await cluster.verify();
-  t.ok(node.raft!.state.pager.status.misses < 10, 'the cache was filled in the background');
+  t.ok(node.raft![INTERNALS].state.pager.status.misses < 10, 'the cache was filled in the background');
   damageAll(node, named);
   await cluster.simulation.until('new files', () => !node.storage.hasDamagedPages(), 30_000);
   await cluster.save(node);
@@ -192,7 +193,7 @@ t.test('a follower loses nothing and keeps no stray file, at whichever call a tr
   t.ok(installed >= 7, `${installed} snapshots installed`);
   await cluster.put(1);
   const named = await cluster.save(away);
-  const { fileBytes } = away.raft!.state.pager.status;
+  const { fileBytes } = away.raft![INTERNALS].state.pager.status;
   t.ok(named.length > 0 && pageBytesOf(away) < fileBytes + 512 * named.length, `${pageBytesOf(away)} bytes`);
 });
 
@@ -219,7 +220,7 @@ t.test('a leader whose page files are not written applies nothing, and hands ove
   const cluster = new PagedCluster(3);
   await cluster.put(1);
   const { leader } = cluster;
-  const { state } = leader.raft!;
+  const { state } = leader.raft![INTERNALS];
   const { appliedIndex } = state;
   Object.defineProperty(state.pager, 'isBehind', { value: true });
   await cluster.put(1);

@@ -3,6 +3,7 @@ import t from '../support/tap.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { changeBytes } from './support/log-rot.ts';
 import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 /** Three nodes, led by node 1, and a rotten log on node 3, which takes its time to fetch it again. */
 async function withRottenLog(): Promise<SimulatedCluster> {
@@ -69,7 +70,7 @@ t.test('a change of members that needs the vote of a node in quarantine is refus
   const leader = simulation.node(1)!;
   await simulation.run(150);
   t.equal(await change(simulation, leader, [1, 3]), 'WOULD_LOSE_QUORUM');
-  t.strictSame(leader.raft!.core.config.outgoing, []);
+  t.strictSame(leader.raft![INTERNALS].core.config.outgoing, []);
   t.equal(await change(simulation, leader, [1, 2]), 'done', 'what does without its vote continues');
 });
 
@@ -80,8 +81,8 @@ t.test('a new leader refuses such a change before it has been told of the quaran
   const next = simulation.node(2)!;
   simulation.network.cut(3, 2);
   simulation.node(1)!.transferTo(2);
-  await simulation.until('node 2 to lead', () => next.raft!.core.termCommitted, 5000);
-  t.equal(next.raft!.core.progressOf(3)!.neededIndex, 0);
+  await simulation.until('node 2 to lead', () => next.raft![INTERNALS].core.termCommitted, 5000);
+  t.equal(next.raft![INTERNALS].core.progressOf(3)!.neededIndex, 0);
   t.equal(next.raft!.members().members[2]!.live, true);
   t.equal(await change(simulation, next, [2, 3]), 'WOULD_LOSE_QUORUM');
 });

@@ -8,6 +8,7 @@ import { DamagedCluster, upTo } from './support/damaged-cluster.ts';
 import { caughtUp } from './support/left-behind.ts';
 import { valueOf } from './support/paged-cluster.ts';
 import { rot } from './support/rot.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const rotJob = (node: SimNode, id: number): number =>
   rot(node, (place, store) => describePlace(store, place) === `job ${id} in the queue "q"`);
@@ -46,7 +47,7 @@ for (const restarts of [false, true])
       for (const node of cluster.nodes) node.start();
       await caughtUp(cluster, decider);
       // After a crash of all that have run the first take, it runs without its job's value.
-      const { commands } = decider.raft!.state.refusals.recorded;
+      const { commands } = decider.raft![INTERNALS].state.refusals.recorded;
       t.equal(commands.length > 0, restarts);
       t.ok(commands.every(skipsLostValues));
       t.match(await cluster.one(queue.stats()), { waiting: 0 });
@@ -81,7 +82,7 @@ for (const seed of [2, 13, 15])
     const below = (count: number): number =>
       ((bits = Math.imul(bits, 1_103_515_245) + 12_345) >>> 12) % count;
     const watched = nodes[below(3)]!;
-    while (watched.raft!.state.refusals.agreed.length === 0 && simulation.nowMs < 60_000)
+    while (watched.raft![INTERNALS].state.refusals.agreed.length === 0 && simulation.nowMs < 60_000)
       await simulation.run(0.5);
     for (let round = below(3); round >= 0; round--) {
       await simulation.run(below(2 ** below(11)));
@@ -99,8 +100,8 @@ for (const seed of [2, 13, 15])
 t.test('no backup has refusals of entries that it lacks', async (t) => {
   const cluster = await new DamagedCluster(1).withValues(1);
   const raft = cluster.leader.raft!;
-  const index = raft.state.appliedIndex + 1;
-  raft.state.refusals.recorded = { commands: [{ index, offset: 0 }], forgottenIndex: 0 };
+  const index = raft[INTERNALS].state.appliedIndex + 1;
+  raft[INTERNALS].state.refusals.recorded = { commands: [{ index, offset: 0 }], forgottenIndex: 0 };
   await t.rejects(cluster.one(raft.backup({ timeoutMs: 100 })), { code: 'BUSY' });
   await t.rejects(cluster.one(cluster.client.stack('s').push(1)), { code: 'DATA_LOST' });
   (await cluster.one(raft.backup())).close();

@@ -5,6 +5,7 @@ import t, { type Test } from '../support/tap.ts';
 import { SimLog } from '../../lib/testing/cluster/sim-log.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { SimulatedCluster, stacksOnly } from '../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 async function start(t: Test, nodes = 3, slowerMs = 0.45) {
   const options = { snapshotLogBytes: 1 << 30 };
@@ -136,7 +137,7 @@ t.test('the needed follower applies each entry as soon as it is committed', asyn
   let lag = 0;
   for (let i = 0; i < 30; i++) {
     await stream(1);
-    lag = Math.max(lag, follower.core.commitIndex - follower.raft!.state.appliedIndex);
+    lag = Math.max(lag, follower.core.commitIndex - follower.raft![INTERNALS].state.appliedIndex);
   }
   t.equal(lag, 0);
 });

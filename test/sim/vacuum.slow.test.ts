@@ -6,6 +6,7 @@ import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { PagedCluster } from './support/paged-cluster.ts';
 import { beginFault } from './support/passing-fault.ts';
 import { isValueOf, rot } from './support/rot.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const MARK = 'secret!';
 const secretOf = (bytes: number): string => MARK.repeat(bytes / MARK.length);
@@ -128,7 +129,7 @@ t.test('a file that counts as damaged is emptied, also of the slabs that no snap
   const cluster = new PagedCluster(1);
   await leaveSecrets(cluster);
   const { leader, simulation } = cluster;
-  const { pager } = leader.raft!.state;
+  const { pager } = leader.raft![INTERNALS].state;
   for (const number of [...pager.files!.byNumber.keys()]) leader.run(() => pager.markDamaged(number, 0));
   t.match(await cluster.done([simulation.client().admin.vacuum({ timeoutMs: 5000 })]), [{ done: true }]);
   t.strictSame(grep(leader), []);
@@ -156,7 +157,7 @@ t.test('a block that the cleaner cannot read for a moment is no damage', async (
   const cluster = new PagedCluster(1);
   await leaveSecrets(cluster);
   const { leader, simulation } = cluster;
-  const { pager } = leader.raft!.state;
+  const { pager } = leader.raft![INTERNALS].state;
   let failures = 0;
   pager.onDamage = () => t.fail('damage');
   leader.storage.disk.onCall = ({ operation, path }) => {

@@ -10,8 +10,6 @@ const WITHOUT_SOURCE = [
   ...['cluster', 'duties', 'sim', 'support'],
   ...['bin/data', 'core/explore', 'core/rules', 'log/recovery/rules', 'server/proxies', 'server/ui/browser'],
 ];
-/** It only re-exports names from `lib/data`. */
-const WITHOUT_TESTS = ['primitives'];
 
 /** Paths below test/, without the tier and the extension. */
 const tests = readdirSync(path.join(root, 'test'), { recursive: true, encoding: 'utf8' })
@@ -22,7 +20,7 @@ t.test('each folder directly in lib has a folder of tests', async (t) => {
   const untested = readdirSync(path.join(root, 'lib'), { withFileTypes: true })
     .filter((entry) => entry.isDirectory() && !tests.some((test) => test.startsWith(`${entry.name}/`)))
     .map(({ name }) => name);
-  t.strictSame(untested, WITHOUT_TESTS);
+  t.strictSame(untested, []);
 });
 
 t.test('each folder of tests has the path of a source folder', async (t) => {

@@ -75,6 +75,7 @@ const NODE_LAYERS = [
   '9-turns',
   'start',
   'optional',
+  'node-internals.ts',
   'node.ts',
   'index.ts',
 ];
@@ -101,7 +102,8 @@ const ANY_PACKAGE = new Set([
 ]);
 const PURE = ['lib/bytes/', 'lib/data/crdts/state/'];
 const PURE_MODULES = new Set(['node:buffer']);
-const KNOW_THE_DRIVER = /^lib\/node\/(node|[\w-]+\/layer|9-turns\/(driver|turn|peer-events))\.ts$/;
+const KNOW_THE_DRIVER =
+  /^lib\/node\/(node|node-internals|[\w-]+\/layer|9-turns\/(driver|turn|peer-events))\.ts$/;
 
 /** Layer of a path relative to the root, 'entry' for an entry point, undefined outside the layers. */
 function layerOf(file) {

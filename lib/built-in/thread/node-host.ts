@@ -21,6 +21,7 @@ import {
   VIEWS,
 } from './sides.ts';
 import { ThreadLink } from './thread-link.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 export interface Starters {
   startNode(options: object): Promise<Node>;
@@ -82,24 +83,23 @@ export function hostNode({ port, blocking, memory }: NodeThreadData, starters: S
       const options = withNotices(given);
       ({ logger } = options);
       node = await starters.startNode(options);
-      link.tell('onLevels', node.levels);
+      link.tell('onLevels', node[INTERNALS].levels);
       link.tell('onLeader', node.leader);
-      node.onLevels(() => link.tell('onLevels', node.levels));
+      node[INTERNALS].onLevels(() => link.tell('onLevels', node[INTERNALS].levels));
       node.onLeader((leader) => link.tell('onLeader', leader));
-      node.followLeadingTerm((term) => link.tell('onLeadingTerm', term));
+      node[INTERNALS].followLeadingTerm((term) => link.tell('onLeadingTerm', term));
       node.onFailure((failure) => link.tell('onFailure', failure));
       node.addFindings(() => findings);
       void reportEnd();
-      return Object.fromEntries(FACTS.map((name) => [name, node[name]])) as Pick<
-        Node,
-        (typeof FACTS)[number]
-      >;
+      const { name, keeps } = node[INTERNALS].holdings;
+      const facts = Object.fromEntries(FACTS.map((fact) => [fact, node[fact]]));
+      return { ...(facts as Pick<Node, (typeof FACTS)[number]>), holdings: { name, keeps } };
     },
     // This ends only the thread.
     exit: () => process.exit(),
-    flushAtExit: () => node.closeHooks.onExit?.(),
+    flushAtExit: () => node[INTERNALS].closeHooks.onExit?.(),
     use: (member, args) => use(node, member, args),
-    noteWork: (phase) => node.closeHooks.note(link, phase),
+    noteWork: (phase) => node[INTERNALS].closeHooks.note(link, phase),
     setFindings: (given) => void (findings = given),
 
     openChannel(id, { namespace, ifTerm }) {

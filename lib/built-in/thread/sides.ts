@@ -12,6 +12,7 @@ import type { Server } from '../../server/server.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { BlockingWay } from './thread-link.ts';
 import type { ChannelScope } from '../../client/link/local-channel.ts';
+import type { Holdings } from '../../machine/holdings.ts';
 
 /** The node of `cordwood`. */
 export type Node = EngineNode & { merged(): ServiceStatus | null };
@@ -33,7 +34,7 @@ export type Views = Record<(typeof VIEWS)[number], unknown>;
 export interface NodeSide {
   /** Calls `prepareThread`. */
   prepare(): void;
-  start(options: object): Promise<Pick<Node, (typeof FACTS)[number]>>;
+  start(options: object): Promise<Pick<Node, (typeof FACTS)[number]> & { readonly holdings: Holdings }>;
   exit(): void;
   /** The process is exiting: see `CloseHooks.onExit`. */
   flushAtExit(): void;

@@ -16,6 +16,7 @@ import type { Caller } from './caller.ts';
 import { FailedLogins } from './failed-logins.ts';
 import { everybody, type Identities, readAuthFile } from './identities.ts';
 import { type Origin, AuthContext, type AuthContextDeps } from './auth-context.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** Settings of the audit log. */
 export interface AuditSettings {
@@ -29,7 +30,7 @@ export interface AuditSettings {
 
 export interface AccessOptions {
   /** @internal The node that reports events and compares the identities with its peers. Absent if a file is only checked. */
-  readonly node?: Pick<Requests, 'id' | 'telemetry' | 'tellIdentities'>;
+  readonly node?: Pick<Requests, 'id' | typeof INTERNALS>;
   readonly logger?: Logger | undefined;
   readonly audit?: string | AuditSettings | undefined;
   /** @internal The identities if there is no file. */
@@ -195,13 +196,13 @@ export class Access implements AuthContextDeps {
 
   #addEvent(kind: 'login' | 'reload', text: string): void {
     const { node } = this.#options;
-    node?.telemetry?.events.add(kind, `node ${node.id} ${text}`);
+    node?.[INTERNALS].telemetry.events.add(kind, `node ${node.id} ${text}`);
   }
 
   #tellPeers(): void {
     const { digest, isOpen } = this.identities;
     // 0 means that a node checks no identities.
-    if (!isOpen) this.#options.node?.tellIdentities?.(parseInt(digest.slice(0, 8), 16) || 1);
+    if (!isOpen) this.#options.node?.[INTERNALS].tellIdentities(parseInt(digest.slice(0, 8), 16) || 1);
   }
 }
 

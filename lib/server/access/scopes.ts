@@ -5,7 +5,7 @@ import {
   MAX_NAMESPACES,
   NAMESPACE_FORM,
 } from '../../../protocol/namespaces.ts';
-import { holdingsOf, type Requests } from '../../node/8-api/requests/requests.ts';
+import type { Requests } from '../../node/8-api/requests/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import type { Grant } from '../../operations/grants.ts';
 import { Permissions } from '../../operations/permissions.ts';
@@ -16,6 +16,7 @@ import { type Caller, mayDo } from './caller.ts';
 import { everybody, type Identities, isConfinedInVain } from './identities.ts';
 import { nestedIn } from '../../machine/nested.ts';
 import { sizeOf } from '../../machine/faults/callback-faults.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** Bounds the cache of scopes, because unconfined callers can name any number of namespaces. */
 const MAX_KEPT = 4096;
@@ -80,11 +81,11 @@ export class Scopes {
   /** What `cordwood explain` says about entries of the file that allow more or less than they seem to, and about quotas. */
   get findings(): Finding[] {
     const { quotas, unclaimed } = this.#follow();
-    const machine = this.#node.replica?.machine;
+    const machine = this.#node[INTERNALS].replica.machine;
     const nested = nestedIn(machine);
     const bytes = new Map(nested?.usage().map(({ name, bytes: own }) => [name, own]));
     const count = bytes.size;
-    bytes.set(DEFAULT_NAMESPACE, (machine && sizeOf(machine, 'storedBytes')) ?? 0);
+    bytes.set(DEFAULT_NAMESPACE, sizeOf(machine, 'storedBytes') ?? 0);
     const faults = [
       ...(this.#faults ??= this.#findFaults(nested !== undefined)),
       // A namespace with data is not reported, because unconfined clients may use it.
@@ -157,8 +158,12 @@ export class Scopes {
   }
 
   #permissionsOf({ only }: Caller): Permissions {
-    const { name, keeps } = holdingsOf(this.#node);
-    return new Permissions(only!, this.#types, { name, keeps, calls: this.#node.replica?.machine.calls });
+    const { name, keeps } = this.#node[INTERNALS].holdings;
+    return new Permissions(only!, this.#types, {
+      name,
+      keeps,
+      calls: this.#node[INTERNALS].replica.machine.calls,
+    });
   }
 }
 

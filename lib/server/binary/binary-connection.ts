@@ -26,6 +26,7 @@ import { ConnectionTakes } from '../memory/take-memory.ts';
 import { LargeAnswers } from './large-answers.ts';
 import { Connection, FIRST_OUT_BYTES } from '../connections/connection.ts';
 import { FlowHold } from '../connections/flow.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** Queries about the node and the cluster, and the requests of subscribers. No rate limits them. */
 const FREE_KINDS: ReadonlySet<number> = new Set([
@@ -130,7 +131,7 @@ export class BinaryConnection extends Connection {
 
   override tellLeader(leader: LeaderInfo | null): void {
     if (this.flow.has(FlowHold.ending) || this.auth?.needsLogin === true) return;
-    const { clusterIdentity, levels, memberAddresses } = this.server.node;
+    const { clusterIdentity, levels, memberAddresses } = this.server.node[INTERNALS];
     this.#send((out) => encodeLeader(out, leader, levels, memberAddresses, clusterIdentity));
   }
 
@@ -157,7 +158,7 @@ export class BinaryConnection extends Connection {
       this.takes.expectMore();
     }
     this.#largeReads = 0;
-    const state = intake.wantsPositions ? this.server.node.replica : undefined;
+    const state = intake.wantsPositions ? this.server.node[INTERNALS].replica : undefined;
     if (state !== undefined && state.timeMs >= this.#nextPositionMs && this.auth?.needsLogin !== true) {
       this.#nextPositionMs = state.timeMs + POSITION_MS;
       encodePositions(frames, [state.termStart, { index: state.appliedIndex, timeMs: state.timeMs }]);
@@ -187,9 +188,9 @@ export class BinaryConnection extends Connection {
     const welcome: Welcome = {
       ...welcomeOf(node, version),
       limited: this.flow.meter.announce(),
-      positions: node.replica && true,
+      positions: true,
       progress: true,
-      members: node.memberAddresses,
+      members: node[INTERNALS].memberAddresses,
     };
     // The address of another node is only for clients that may use the cluster.
     if (auth?.needsLogin === true)

@@ -1,15 +1,15 @@
 import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import type { Requests } from '../../node/8-api/requests/requests.ts';
 import { Fifo } from '../../util/fifo.ts';
+import { INTERNALS, type ServerInternals } from '../../node/8-api/requests/internals.ts';
 
 /** How long all streams together write in one iteration of the event loop. */
 const TURN_MS = 5;
 /** The clock is read after this many streams. */
 const STREAMS_AT_ONCE = 8;
 
-type FanOutNode = Pick<Requests, 'countFanOut'>;
+type FanOutNode = { readonly [INTERNALS]: Pick<ServerInternals, 'countFanOut'> };
 
 const ofNodes = new WeakMap<FanOutNode, FanOut>();
 
@@ -42,11 +42,11 @@ export class FanOut {
 
   /** Counts `work` as pending until it settles. It must not wait for a client. */
   async during<Result>(work: Promise<Result>): Promise<Result> {
-    this.#node.countFanOut?.(1);
+    this.#node[INTERNALS].countFanOut(1);
     try {
       return await work;
     } finally {
-      this.#node.countFanOut?.(-1);
+      this.#node[INTERNALS].countFanOut(-1);
     }
   }
 

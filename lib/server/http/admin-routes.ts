@@ -3,7 +3,7 @@ import type { ClusterAdmin } from '../../client/cluster-admin.ts';
 import type { ReloadOutcome } from '../server-options.ts';
 import { type Check, flagOf, integerOf, JsonFields, textOf } from '../routes/http-json.ts';
 import { BYTES, contentTypeOf, JSON_TYPE } from '../routes/content-types.ts';
-import { errorReply, jsonReply } from '../routes/http-reply.ts';
+import { jsonReply } from '../routes/http-reply.ts';
 import { hasTimeout, type Request } from '../routes/http-request.ts';
 import type { Route } from '../routes/http-routes.ts';
 import { refuseParameter, refuseStray } from '../routes/request-fields.ts';
@@ -191,8 +191,6 @@ export function backupRoute(node: Requests): Route {
     right: 'backup',
     lasts: true,
     handle: async ({ incoming, call, namespace }) => {
-      if (node.backup === undefined)
-        return errorReply(400, 'UNSUPPORTED', 'this node does not support backups');
       const gone = new AbortController();
       const leave = (): void => gone.abort();
       incoming.socket.once('close', leave);

@@ -14,9 +14,9 @@ import { LIVE_ROUTE, LiveStream, loadWebSockets } from './live-stream.ts';
 import { logRoute } from './log-route.ts';
 import { loadPrometheus, metricsRoute, nodeRoutes } from './node-routes.ts';
 import { RequestAnswerer } from './request-answerer.ts';
-import { holdingsOf } from '../../node/8-api/requests/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { SharedClients } from '../shared-clients.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** Loads the modules that only some requests need. Each of them blocks the node for a while, so a `pause` follows it. */
 export async function loadRest(pause?: () => Promise<void>): Promise<void> {
@@ -44,9 +44,8 @@ export class HttpGateway {
   ) {
     const { node, log, options } = server;
     const clients = new SharedClients(node);
-    const overview =
-      node.telemetry === undefined ? null : new OverviewFeed(node, node.telemetry, server.clients);
-    const machine = holdingsOf(node);
+    const overview = new OverviewFeed(node, node[INTERNALS].telemetry, server.clients);
+    const machine = node[INTERNALS].holdings;
     const data = [...dataRoutes(machine, extensions), ...machineRoutes()];
     const served = server.dataTypes.filter((type) => isServed(machine, type));
     const policy = defencePolicy(options.listen.host, options.allowedHosts);

@@ -15,6 +15,7 @@ import { errorReply, jsonReply } from '../routes/http-reply.ts';
 import type { Route } from '../routes/http-routes.ts';
 import { refuseStray } from '../routes/request-fields.ts';
 import { compareLabels } from '../../../protocol/cluster-label.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 const PARAMETERS = ['node', 'from', 'limit'];
 const CLIENT_PORT_TIMEOUT_MS = 1_500;
@@ -39,7 +40,7 @@ export function logRoute(server: ServerState): Route {
           'UNAUTHORIZED',
           'reading the Raft log requires raftLog: true in createDashboard',
         );
-      const operation = server.node.adminOps?.get('log');
+      const operation = server.node[INTERNALS].adminOps.get('log');
       if (operation === undefined) return errorReply(400, 'UNSUPPORTED', 'this node cannot show its log');
       const query = parseQuery(parameters);
       const report =

@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import type { Requests } from '../../node/8-api/requests/requests.ts';
-import { UNCONFIRMED, type Unready, unreadyByStatus } from '../../node/8-api/status/readiness.ts';
+import { type Unready, unreadyByStatus } from '../../node/8-api/status/readiness.ts';
 import { TEXT } from '../routes/content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../routes/http-reply.ts';
 import { type Route, shownPath } from '../routes/http-routes.ts';
@@ -12,6 +12,7 @@ import type { ServerCounts } from '../metrics/server-counts.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { describeWork } from '../metrics/describe-work.ts';
 import { workMonitorOf } from '../../work-health/work-monitor.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 interface HelpForData {
   readonly routes: readonly Route[];
@@ -77,9 +78,9 @@ const NOT_READY = notYet('NOT_READY', 'this node is not ready');
 /** Returns the reply that says why the node is not ready; null if it is ready. */
 async function faultOf(node: Requests): Promise<Reply | null> {
   const byStatus = (): Unready | null => unreadyByStatus(node.status(), node.leader?.id ?? null);
-  const isBehind = byStatus() === null && (await node.isCaughtUp?.()) === false;
+  const isBehind = byStatus() === null && !(await node.isCaughtUp());
   // Look again, because the leader may have been lost meanwhile.
-  const unready = byStatus() ?? (isBehind ? (node.whyNotReady?.() ?? UNCONFIRMED) : null);
+  const unready = byStatus() ?? (isBehind ? node[INTERNALS].whyNotReady() : null);
   if (unready === null) return null;
   const { code, message } = unready;
   return code === 'NOT_READY' || code === 'NO_LEADER'
@@ -92,7 +93,7 @@ async function faultOf(node: Requests): Promise<Reply | null> {
  * leader.
  */
 function mergedFaultOf(node: Requests): Reply | null {
-  const merged = node.merged?.() ?? null;
+  const merged = node[INTERNALS].serviceStatus('merged');
   const why = merged === null ? 'this node runs without CRDTs' : merged.refusal;
   return why === null ? null : notYet('NOT_READY', why);
 }
@@ -184,7 +185,7 @@ export function metricsRoute(node: Requests, server: ServerCounts, warn: (messag
     const { PrometheusText: Text } = await loadPrometheus();
     await workMonitorOf(node)?.refresh();
     const text = new Text();
-    const metrics = node.metrics!();
+    const metrics = node.metrics();
     describeNode(text, metrics, server);
     describeWork(text, workMonitorOf(node)?.survey());
     const news = describeMachine(text, metrics).filter((each) => !warned.has(each));
@@ -210,10 +211,7 @@ export function metricsRoute(node: Requests, server: ServerCounts, warn: (messag
     method: 'GET',
     path: '/metrics',
     right: 'metrics',
-    handle: () =>
-      node.metrics === undefined
-        ? errorReply(400, 'UNSUPPORTED', 'this node has no metrics')
-        : (next ??= renderNext()),
+    handle: () => (next ??= renderNext()),
   };
 }
 

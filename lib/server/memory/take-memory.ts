@@ -10,6 +10,7 @@ import type { Scope } from '../../operations/scope.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import { FREE_BYTES } from './input-memory.ts';
 import { KeptMemory, MemoryPool, type Reservation } from './memory-pool.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** The number of writes that are examined at the start of a connection, and after each large take. */
 const EXAMINED_WRITES = 256;
@@ -146,8 +147,7 @@ export class ConnectionTakes {
     const start = at + WRITE_HEADER_BYTES;
     // A command with an idempotency key may have run in an earlier call, and a refusal would deny that.
     if (frameKind(bytes, at) !== Kind.command || end <= start || end - start > MAX_TAKE_BYTES) return null;
-    const state = this.#node.replica;
-    if (state === undefined) return null;
+    const state = this.#node[INTERNALS].replica;
     const scoped = scope && Buffer.concat([scope.prefix, bytes.subarray(start, end)]);
     const take =
       scoped === null

@@ -6,6 +6,7 @@ import type { BackupStatus } from '../../node/4-serve-requests/services/node-ser
 import type { NodeMetrics } from '../../node/8-api/status/status.ts';
 import type { MetricSink } from '../../operations/metric-sink.ts';
 import type { ServerCounts } from './server-counts.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 const ROLES = ['leader', 'follower', 'candidate', 'preCandidate'] as const;
 
@@ -132,7 +133,7 @@ export function describeNode(
     snapshots.lastDurationMs / 1000,
   );
   for (const type of server.dataTypes)
-    type.metrics?.(to, metrics, server.node?.replica?.machine, server.node);
+    type.metrics?.(to, metrics, server.node?.[INTERNALS].replica.machine, server.node);
   to.histogram(
     'cordwood_sync_seconds',
     'Time from a log write until the write is durable (fsync latency).',

@@ -4,11 +4,12 @@ import type { ServedClients } from '../../node/8-api/telemetry/recorder.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import type { Access } from '../access/access.ts';
 import type { Route } from '../routes/http-routes.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** The numbers that the server counts. */
 export interface ServerCounts {
   /** @internal */
-  readonly node?: Pick<Requests, 'replica' | 'service'>;
+  readonly node?: Requests;
   readonly dataTypes: readonly DataType[];
   readonly totals: FrameTotals;
   readonly connections: {
@@ -91,8 +92,8 @@ const FIRST_REFUSAL = 64;
 const ABOUT_THE_NODE = [Kind.ping, Kind.status, Kind.admin, Kind.login];
 
 /** @internal Lets the node record the answers to its clients, and report when their certificate expires. */
-export function reportClients({ telemetry }: Pick<Requests, 'telemetry'>, server: ServerCounts): void {
-  if (telemetry === undefined) return;
+export function reportClients(node: Requests, server: ServerCounts): void {
+  const { telemetry } = node[INTERNALS];
   telemetry.recorder.clients = () => servedClients(server);
   telemetry.clientCertificateUntil = () => server.certificateValidTo;
 }

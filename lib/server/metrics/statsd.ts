@@ -34,7 +34,7 @@ export class Statsd {
   readonly #format: LineFormat;
   readonly #totals = new StatsdTotals();
   readonly #timer: NodeJS.Timeout;
-  readonly #stopFindings: (() => void) | undefined;
+  readonly #stopFindings: () => void;
   #socket: Socket | null = null;
   /** The address that `#socket` is connected to; empty while it is not. */
   #ip = '';
@@ -53,7 +53,7 @@ export class Statsd {
     const { prefix = 'cordwood', tags = false, intervalMs = INTERVAL_MS } = settings;
     this.#format = { prefix, tags: tags ? { node: source.node.id } : null };
     this.#timer = setInterval(() => void this.flush(), intervalMs).unref();
-    this.#stopFindings = source.node.addFindings?.(() =>
+    this.#stopFindings = source.node.addFindings(() =>
       this.#fault === null ? [] : [info('node', 'SETUP', `metrics do not reach StatsD: ${this.#fault}`)],
     );
   }
@@ -72,7 +72,7 @@ export class Statsd {
   /** Sends the last numbers, and closes the socket. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    this.#stopFindings?.();
+    this.#stopFindings();
     // A name server that does not answer must not prevent the node from stopping.
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise((resolve) => (timer = setTimeout(resolve, CLOSE_MS)));
@@ -99,7 +99,7 @@ export class Statsd {
   #datagrams(): string[] {
     const { node, server } = this.#source;
     const lines = new StatsdLines(this.#format, this.#totals);
-    const metrics = node.metrics?.();
+    const metrics = node.metrics();
     if (metrics !== undefined) {
       describeNode(lines, metrics, server);
       const work = workMonitorOf(node);

@@ -15,6 +15,7 @@ import type {
   OverviewHealth,
   OverviewNode,
 } from './overview.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /** The overview contains the newest events, the history contains all. */
 const MOST_EVENTS = 50;
@@ -55,7 +56,7 @@ export function makeOverview(
       besidesLeader: Math.max(0, leader === 0 ? spare.any : spare.besidesLeader),
       text: spareText(spare, leader),
     },
-    ...mergedOf(node.merged?.() ?? null),
+    ...mergedOf(node[INTERNALS].serviceStatus('merged')),
     ...backupOf(cluster),
     events: events.slice(0, MOST_EVENTS),
     clients,

@@ -10,7 +10,7 @@ import {
   STEP_MS,
 } from '../../node/8-api/telemetry/recorder.ts';
 import type { Telemetry } from '../../node/8-api/telemetry/telemetry.ts';
-import { errorReply, jsonReply, type Reply } from '../routes/http-reply.ts';
+import { jsonReply, type Reply } from '../routes/http-reply.ts';
 import type { Route } from '../routes/http-routes.ts';
 import type { ClientTable } from './client-table.ts';
 import { makeOverview, OverviewFindings } from './make-overview.ts';
@@ -168,18 +168,15 @@ function figureOf(recorder: Recorder, name: Figure, ago: number): number | null 
  *
  * @param feed null if the node has no overview
  */
-export function overviewRoutes(feed: OverviewFeed | null): Route[] {
-  const route = (path: string, answer: (feed: OverviewFeed) => Promise<Reply>): Route => ({
+export function overviewRoutes(feed: OverviewFeed): Route[] {
+  const route = (path: string, handle: () => Promise<Reply>): Route => ({
     method: 'GET',
     path,
     right: 'read',
-    handle: () =>
-      feed === null
-        ? errorReply(400, 'UNSUPPORTED', 'this node does not provide a cluster overview')
-        : answer(feed),
+    handle,
   });
   return [
-    route('/v1/overview', async (feed) => jsonReply(200, await feed.overview())),
-    route('/v1/overview/history', async (feed) => jsonReply(200, await feed.history())),
+    route('/v1/overview', async () => jsonReply(200, await feed.overview())),
+    route('/v1/overview/history', async () => jsonReply(200, await feed.history())),
   ];
 }

@@ -22,6 +22,7 @@ import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
 import { copiedValue, replyNow, replySteps, replyWeightOf } from './result-reply.ts';
 import { limitsAfterCheck, type ReadPresent, SEEN, seenIn } from './seen-facts.ts';
 import { waitForMemory } from './wait-for-memory.ts';
+import { INTERNALS } from '../../node/8-api/requests/internals.ts';
 
 /* The HTTP routes of a table of operations. */
 
@@ -194,7 +195,7 @@ export function answer(
 ): Promise<Reply> {
   const source = sourceOf(asked);
   if (source !== undefined && !hasTimeout(request.incoming))
-    request.call.isAnswerDelayed = () => request.node.isAwaitingTransfer === true;
+    request.call.isAnswerDelayed = () => request.node[INTERNALS].isAwaitingTransfer;
   const answering = { request, asked, form: formOf(request, asked, usual), after, source, turn: null };
   if (source === undefined) return execute(answering);
   const isBlocking = 'waitMs' in asked.fields;

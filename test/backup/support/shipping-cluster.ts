@@ -4,6 +4,7 @@ import type { BackupStatus } from '../../../lib/node/4-serve-requests/services/n
 import type { NodeOptions } from '../../../lib/node/0-base/options/node-options.ts';
 import { MemoryStore } from './memory-store.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 export interface ShippingOptions {
   readonly seed?: number;
@@ -69,7 +70,7 @@ export class ShippingCluster {
           client.counter('visits').add(1),
         ]),
       );
-      const state = this.simulation.leader?.raft?.state;
+      const state = this.simulation.leader?.raft?.[INTERNALS].state;
       if (state !== undefined) this.hashes.set(state.appliedIndex, state.hash());
     }
   }

@@ -10,13 +10,15 @@ import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { BinaryClient } from '../../server/support/binary.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const cluster = await NodeCluster.start(t, 3, { disk: 'files', clientPorts: 'open', runtime: steadyClock });
 const IDS = [1, 2, 3];
 const addressOf = (id: number): string => `127.0.0.1:${cluster.clientPort(id)}`;
 const leader = await until('a leader that has met all members', () =>
   cluster.nodes.find(
-    (node) => node.leader?.id === node.id && node.memberAddresses.every(({ address }) => address !== ''),
+    (node) =>
+      node.leader?.id === node.id && node[INTERNALS].memberAddresses.every(({ address }) => address !== ''),
   ),
 );
 

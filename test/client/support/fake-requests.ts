@@ -5,8 +5,7 @@ import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
 import type { Sink } from '../../../lib/node/0-base/loop/replies.ts';
 import type { LeaderInfo } from '../../../lib/node/5-leadership/leader-watch.ts';
-import type { Requests } from '../../../lib/node/8-api/requests/requests.ts';
-import type { NodeStatus } from '../../../lib/node/8-api/status/status.ts';
+import type { LocalNode } from '../../../lib/node/8-api/requests/requests.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import {
   encodeResponse,
@@ -16,26 +15,28 @@ import {
   frameSeq,
   frameSession,
   frameWindow,
-  type Levels,
 } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, type Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { ManualRuntime, settle } from '../../node/support/snapshot-rig.ts';
 import { FakeCluster, type Frame } from './fake-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
+import { fakeInternals } from './fake-internals.ts';
 
 /** A node in this process, as far as a client sees it; answers at the end of the turn. */
-export class FakeRequests implements Requests {
+export class FakeRequests implements LocalNode {
   readonly cluster: FakeCluster = new FakeCluster();
   readonly id = 1;
   readonly clusterId = 'local';
   readonly maxFrameBytes: number = 1 << 20;
-  readonly levels: Levels = {};
+  readonly failure = null;
+  readonly [INTERNALS] = fakeInternals();
   saturated = false;
   leader: LeaderInfo | null = { id: 1, address: '' };
   readonly sinks: Set<Sink> = new Set();
   /** All frames it has taken. */
   readonly frames: Frame[] = [];
   refuseWith = 0;
-  closed?: Promise<void>;
+  closed: Promise<void> = new Promise(() => undefined);
   /** How long an answer takes, if the node has a clock. */
   delayMs = 0;
   runtime: ManualRuntime | null = null;
@@ -87,16 +88,6 @@ export class FakeRequests implements Requests {
     const waiters = [...this.#roomWaiters];
     this.#roomWaiters.clear();
     for (const callback of waiters) callback();
-  }
-
-  onLevels(): () => void {
-    return () => undefined;
-  }
-
-  service(): undefined {}
-
-  status(): NodeStatus {
-    return {} as NodeStatus;
   }
 
   #answer(bytes: Uint8Array, start: number, end: number, header: number, sink: Sink): void {

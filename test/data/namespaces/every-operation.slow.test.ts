@@ -21,6 +21,7 @@ import { type Given, prepare, requestAt, stateOf, UUID, wordsOf } from '../../op
 import { encode } from '../../server/resp/support/resp-client.ts';
 import { errorOf } from '../../server/support/http.ts';
 import { shareOneNode, type User } from './support/tenants.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** Resolves to the answer as text, to the code of an error, or to null if the API does not offer the operation. */
 type Api = (operation: Operation, given: Given) => Promise<string | null>;
@@ -79,7 +80,7 @@ t.test('a namespace answers as a cluster of its own does, and leaves the others 
   const atHome = await apisOf(await alone.user('shop'));
   const neighbours = [Client.local(shared.node), Client.local(shared.node, { namespace: 'blog' })];
   const commandsOfBlog = (): unknown =>
-    nestedIn(shared.node.replica.machine)!
+    nestedIn(shared.node[INTERNALS].replica.machine)!
       .usage()
       .find(({ name }) => name === 'blog')?.commands;
   for (const operation of OPERATIONS) {
@@ -112,7 +113,7 @@ t.test('a token that may only push to one queue can do nothing else', async (t) 
   const signup = await shared.user('signup', { only });
   const apis = await apisOf(signup);
   const owner = Client.local(shared.node);
-  const hash = (): string => hashSnapshot(shared.node.replica.machine.snapshot());
+  const hash = (): string => hashSnapshot(shared.node[INTERNALS].replica.machine.snapshot());
   for (const operation of OPERATIONS.filter((one) => !FREE.includes(one))) {
     const isPush = operation === Queues.push || operation === Queues.pushMany;
     const [, given] = await prepare(owner, operation, undefined, isPush ? 'mail2' : undefined);

@@ -11,6 +11,7 @@ import { RespClient } from '../../server/resp/support/resp-client.ts';
 import { ask } from '../../server/support/http.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';
 import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const SIZE = 1200;
 const { node, port } = await serveOneNode(t);
@@ -114,13 +115,13 @@ t.test('a whole range on disk is not copied again for each slab', async (t) => {
     for (let i = 0; i < SIZE; i += 20) await stack.pushMany(values.slice(i, i + 20));
     // Only a slow disk interrupts a query.
     let waitedMs = 0;
-    const { device } = simulation.leader!.raft!.state.pager.files!;
+    const { device } = simulation.leader!.raft![INTERNALS].state.pager.files!;
     Object.defineProperty(device, 'waitedMs', { get: () => (waitedMs += 10), set: () => undefined });
     return (await readRange(client.stackRequests, 'cold', 0, -1, undefined, true).next()).value!;
   })();
   await simulation.settle(reading, 120_000);
   t.ok((await reading).join() === values.toReversed().join());
-  t.ok(simulation.leader!.raft!.state.pager.files!.liveBytes > 1 << 20);
+  t.ok(simulation.leader!.raft![INTERNALS].state.pager.files!.liveBytes > 1 << 20);
   const { length } = copies();
   t.ok(length >= SIZE && length <= 3 * SIZE, `${length} copies`);
 });

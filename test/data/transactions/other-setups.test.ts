@@ -6,6 +6,7 @@ import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-s
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
 import { shareOneNode } from '../namespaces/support/tenants.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** Reads two keys that are always equal, and changes both in between, once. */
 async function readPair(client: Client, other: Client): Promise<{ seen: unknown[][]; result: unknown[] }> {
@@ -37,7 +38,10 @@ t.test('a view in a namespace obeys permissions, and is released', async (t) => 
     await t.rejects(client.transaction(peek), { code: 'UNAUTHORIZED' });
   }
   t.strictSame((await readPair(client, owner)).seen, [[0, 0]], 'a denial does not end the use of views');
-  await until('the end of the views', () => (shared.node.replica as ReplicatedState).views.count === 0);
+  await until(
+    'the end of the views',
+    () => (shared.node[INTERNALS].replica as ReplicatedState).views.count === 0,
+  );
 });
 
 t.test('at a node without views, nothing inconsistent reaches the caller', async (t) => {

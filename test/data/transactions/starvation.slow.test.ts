@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import type { Client, Transaction } from '../../../lib/client.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { Bank } from './support/bank.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const keyOf = (n: number): string => `job/${String(n).padStart(6, '0')}`;
 
@@ -96,7 +97,9 @@ t.test('a transaction does not starve beside timers, and they catch up', async (
   }
   await bank.simulation.run(10_000);
   t.equal(await bank.done(client.map('leases').count()), 0);
-  const hashes = bank.simulation.nodes.map(({ raft }) => (raft!.replica as ReplicatedState).hash());
+  const hashes = bank.simulation.nodes.map(({ raft }) =>
+    (raft![INTERNALS].replica as ReplicatedState).hash(),
+  );
   t.equal(new Set(hashes).size, 1);
 });
 

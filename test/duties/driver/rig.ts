@@ -36,6 +36,7 @@ import { entryOf, type History } from '../support/history.ts';
 import { DATA, DutyWatch } from './duty-watch.ts';
 import { type StepKind, Steps } from './steps.ts';
 import type { Answer } from '../../node/support/caller.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 export const TIMEOUT_MS = 1000;
 const SIZES = { minSegmentBytes: 4096, maxSegmentBytes: 4096, fillBytes: 512, spareSegments: 0 };
@@ -274,7 +275,7 @@ export class Rig {
     const size = filledBy(new Caller(this.node).queryAt(ReadLevel.local, StackOp.size, 's'));
     await this.run();
     assert.deepEqual(
-      [this.node.state.appliedIndex, size.value, String(top.value).trim()],
+      [this.node[INTERNALS].state.appliedIndex, size.value, String(top.value).trim()],
       [index, pushes.length, pushes.at(-1)],
     );
   }

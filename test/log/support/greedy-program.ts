@@ -5,6 +5,7 @@ import { setTimeout } from 'node:timers/promises';
 import threads from 'node:worker_threads';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const VALUES = 48;
 /** The longest time for which the program takes every descriptor that comes free. */
@@ -13,7 +14,7 @@ const RACE_MS = 5000;
 const [dataDir, port] = process.argv.slice(2) as [string, string];
 const damaged: number[] = [];
 const node = await RaftNode.start({ id: 1, cluster: [`127.0.0.1:${port}`], dataDir });
-node.state.pager.onDamage = (file) => void damaged.push(file);
+node[INTERNALS].state.pager.onDamage = (file) => void damaged.push(file);
 await node.ready();
 // Waits for the snapshot thread, and leaves the page thread to be started without descriptors.
 await node.vacuum();

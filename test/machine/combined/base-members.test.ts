@@ -17,8 +17,11 @@ const COMMAND = encodeValue(['tag']);
 const REQUEST = [COMMAND, 0, COMMAND.length] as const;
 const META = { index: 1, timeMs: 50, revision: 1 };
 
+/** Disposal has a test of its own, with a node. */
+type Complete = Required<Omit<StateMachine, symbol>>;
+
 /** A machine with all members. `heard` receives the calls that have no result. */
-function complete(heard: unknown[]): Required<StateMachine> {
+function complete(heard: unknown[]): Complete {
   const answer = (_bytes: Uint8Array, _start: number, _end: number, out: ByteWriter): number => {
     writeValue(out, 'base');
     return Status.ok;
@@ -60,7 +63,7 @@ function complete(heard: unknown[]): Required<StateMachine> {
 const POOL = new SlabPool({ lastId: 0, anyOpen: () => false });
 
 /** What each member shows of itself, which `combine` must not change. A new member does not compile until it is listed. */
-const PROBES: Record<keyof StateMachine, (machine: Required<StateMachine>) => unknown> = {
+const PROBES: Record<keyof Complete, (machine: Complete) => unknown> = {
   name: ({ name }) => name,
   version: (machine) => machine.snapshot().version ?? machine.version,
   oldestVersion: ({ oldestVersion }) => oldestVersion,
@@ -108,7 +111,7 @@ t.test('combine keeps every member of its base', async (t) => {
     const combined = combine({ name: 'notes', base: complete(within), parts: [new CounterPart()] });
     const expected = [await probe(complete(alone)), alone];
     t.not(expected[0] ?? alone[0], undefined, `the probe of ${member} observes something`);
-    t.strictSame([await probe(combined as Required<StateMachine>), within], expected, member);
+    t.strictSame([await probe(combined as Complete), within], expected, member);
   }
 });
 

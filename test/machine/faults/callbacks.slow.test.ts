@@ -24,6 +24,7 @@ import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.
 import { chunked, collect } from '../support/run-machine.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 import { callbackFaults } from '../support/callback-faults.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const mistake = (): never => {
   throw new TypeError('a mistake');
@@ -89,16 +90,16 @@ const ADD = encodeValue(['add']);
  * What makes a node call each optional member, or why it has no test here. A new member does not compile until it is
  * listed.
  */
-const PROVOKE: Record<Member, Provoke | 'data' | 'stops the node' | 'tested elsewhere'> = {
+const PROVOKE: Record<Exclude<Member, symbol>, Provoke | 'data' | 'stops the node' | 'tested elsewhere'> = {
   waitMs: (cluster) => cluster.settle(cluster.defaultClient.ask(['waiting'], { level: 'local' })),
   stock: (cluster) =>
     cluster.settle(cluster.defaultClient.send(['add'], { waitMs: 100 }).catch(() => undefined)),
-  makesRoom: ({ leader }) => spaceUseOf(leader!.raft!.state.machine, ADD, 0, ADD.length),
+  makesRoom: ({ leader }) => spaceUseOf(leader!.raft![INTERNALS].state.machine, ADD, 0, ADD.length),
   lookAhead: add,
   isAttempt: (cluster) => cluster.settle(cluster.defaultClient.send(['add'], { idempotencyKey: 'key' })),
-  heapBytes: ({ leader }) => leader!.raft!.state.heapBytes,
-  unpagedBytes: ({ leader }) => leader!.raft!.state.unpagedBytes,
-  storedBytes: ({ leader }) => quotaShortage(leader!.raft!.state.machine, 'default', 1000),
+  heapBytes: ({ leader }) => leader!.raft![INTERNALS].state.heapBytes,
+  unpagedBytes: ({ leader }) => leader!.raft![INTERNALS].state.unpagedBytes,
+  storedBytes: ({ leader }) => quotaShortage(leader!.raft![INTERNALS].state.machine, 'default', 1000),
   featureOf: 'tested elsewhere',
   dueMs: 'tested elsewhere',
   tick: 'tested elsewhere',

@@ -32,6 +32,7 @@ import {
   type Write,
 } from '../support/run-machine.ts';
 import { open, pop, push, sizeOf } from '../support/state-calls.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const DOUBT = { code: 'INCOMPATIBLE_VERSION', message: /All data is kept.*CORDWOOD_LOG_RELEASE=0\.10\.0/ };
 /** Its response has 38 bytes, and 50 in a log of 0.10.0. */
@@ -179,7 +180,7 @@ async function sizesAfterRestart(cluster: SimulatedCluster): Promise<unknown[]> 
   for (const node of cluster.nodes) node.crash(false);
   for (const node of cluster.nodes) node.start();
   await cluster.run(5000);
-  return cluster.nodes.map(({ raft }) => (raft === null ? 'stopped' : sizeOf(raft.state)));
+  return cluster.nodes.map(({ raft }) => (raft === null ? 'stopped' : sizeOf(raft[INTERNALS].state)));
 }
 
 t.test('nodes never doubt what this release wrote, also after a snapshot in the same term', async (t) => {

@@ -3,6 +3,7 @@ import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { builtInMachine, type Client, wrapMachine } from '../../../lib/index.ts';
 import { SimulatedCluster, type SimulatedClusterOptions } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 interface Rig {
   readonly cluster: SimulatedCluster;
@@ -169,7 +170,7 @@ t.test('a take gets a job whose delay has just ended', async (t) => {
     const queue = cluster.clientAt(id).queue(`q${id}`);
     await repeat(3, () => queue.take());
     await cluster.settle(queue.push('late', { delayMs: 2000 }));
-    const { state } = cluster.leader!.raft!;
+    const { state } = cluster.leader!.raft![INTERNALS];
     const dueMs = state.dueMs!;
     await cluster.run(1900);
     while (state.clock!.read() < dueMs) await cluster.run(0.05);

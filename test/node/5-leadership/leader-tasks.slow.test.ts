@@ -13,6 +13,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const PATIENT = { timeoutMs: PATIENCE_MS };
 
@@ -22,7 +23,7 @@ t.test('a task runs once in each term that its node leads, when the log is appli
   const runs: (LeaderTaskContext & { readonly id: number })[] = [];
   const stops = cluster.nodes.map(({ raft }) =>
     raft!.whileLeader((context) => {
-      t.equal(raft!.core.termAt(raft!.state.appliedIndex), context.term);
+      t.equal(raft![INTERNALS].core.termAt(raft![INTERNALS].state.appliedIndex), context.term);
       runs.push({ ...context, id: raft!.id });
     }),
   );
@@ -69,12 +70,12 @@ for (const hasOldMembers of [false, true])
       const cluster = await SimulatedCluster.start({ features });
       await cluster.run(1000);
       const old = cluster.leader!.raft!;
-      const { term } = old.core;
+      const { term } = old[INTERNALS].core;
       const early = submitFenced(old, term, 'early');
       await cluster.run(100);
       // During a transfer, the leader accepts commands, but proposes none.
       const transfer = old.transferLeadershipTo();
-      while (!old.core.transferring) await cluster.run(0.01);
+      while (!old[INTERNALS].core.transferring) await cluster.run(0.01);
       const answers = [submitFenced(old, term, 'fenced'), submitFenced(old, undefined, 'unfenced')];
       await cluster.settle(transfer);
       await cluster.run(1000);

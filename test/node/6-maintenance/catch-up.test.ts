@@ -8,6 +8,7 @@ import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { pushValues } from '../support/stack-values.ts';
 import { replacing } from '../../support/replacing.ts';
 import { startOneNode } from '../../support/cluster/one-node.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 t.test('a node is ready only when it has caught up, also after it has fallen behind again', async (t) => {
   /** The node that gets heartbeats, but no entries. Link marks pass too, or its link would count as stalled after a while. */
@@ -50,7 +51,7 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
   t.match(await ask(), { status: 503, error: { code: 'DISK_FULL' } });
   await pushValues(cluster, 40, 41);
   t.equal(await node.isCaughtUp(), false, 'one missing entry is enough');
-  t.equal(node.whyNotReady().code, 'DISK_FULL');
+  t.equal(node[INTERNALS].whyNotReady().code, 'DISK_FULL');
   await pushValues(cluster, 41, 80);
   await until('the node to know', () => node.explain().findings.some(({ code }) => code === 'CATCHING_UP'));
   t.equal(await node.isCaughtUp(), false);

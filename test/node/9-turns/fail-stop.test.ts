@@ -18,6 +18,7 @@ import { replacing } from '../../support/replacing.ts';
 import { DiskGate, memoryEnvironment } from '../../support/cluster/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { expectWarnings } from '../../support/expect-warnings.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 expectWarnings(t, 'CORDWOOD_CALLS_DROPPED');
 
@@ -165,7 +166,7 @@ t.test('an error of the core after a disk event stops the node and not the proce
   await until('a leader', () => node.status().role === 'leader');
   const errors = uncaught(t);
   const broken = new CordwoodError('LOG_FAILED', 'the log is not what it was');
-  node.core.durable = () => {
+  node[INTERNALS].core.durable = () => {
     throw broken;
   };
   const client = Client.local(node, { timeoutMs: 5000 });
@@ -180,7 +181,7 @@ t.test('an error of the core after a disk event stops the node and not the proce
 async function saturated(t: Test) {
   const { nodes, gates } = await setUp(t, 1, { maxUncommittedBytes: 100 });
   const [node, gate] = [nodes[0]!, gates[0]!];
-  await until('a leader', () => node.core.termCommitted);
+  await until('a leader', () => node[INTERNALS].core.termCommitted);
   gate.stall();
   const answer = new Caller(node).command(StackOp.push, 's', 'x'.repeat(1000));
   t.ok(node.saturated);
@@ -283,7 +284,7 @@ t.test('a logger that throws affects nothing', async (t) => {
   const errors = uncaught(t);
   const { nodes, logs } = await setUp(t, 1, { logger });
   const [node] = nodes as [RaftNode];
-  await until('a leader', () => node.core.termCommitted);
+  await until('a leader', () => node[INTERNALS].core.termCommitted);
   t.equal((await new Caller(node).command(StackOp.push, 's', 'x')).status, Status.ok);
   node.snapshot();
   await until('a snapshot', () => node.status().snapshotIndex > 0);

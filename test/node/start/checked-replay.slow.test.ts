@@ -12,6 +12,7 @@ import {
 } from '../../../lib/index.ts';
 import { type Shop, shop } from '../../machine/defined/shop.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** One node whose directory outlasts it. */
 async function site(t: Test) {
@@ -34,7 +35,7 @@ async function site(t: Test) {
     },
     /** Leaves the files as a process that is killed does: without a last snapshot. */
     kill() {
-      running!.node.state.machine.snapshot = () => {
+      running!.node[INTERNALS].state.machine.snapshot = () => {
         throw new Error('killed');
       };
       return close();
@@ -128,7 +129,7 @@ t.test('the answers of a machine with one value as its state are checked, too', 
 t.test('a cluster that began with the default machine adds commands of its own', async (t) => {
   const { start, close, kill } = await site(t);
   const first = await start(builtInMachine());
-  t.equal(first.node.state.effects, null, 'the built-in data types need no checks');
+  t.equal(first.node[INTERNALS].state.effects, null, 'the built-in data types need no checks');
   await first.client.queue('mails').push('hello');
   await first.client.stack('plates').push(1);
   await t.rejects(first.calls.send('order', WITHOUT_COUPON), REFUSED);

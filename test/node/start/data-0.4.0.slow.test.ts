@@ -13,6 +13,7 @@ import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { unpack } from '../support/packed-files.ts';
 import { ORDER, orderCode, PLACES, withNode } from '../support/story-0.4.0.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const dir = testDir(t);
 unpack('data-0.4.0', dir);
@@ -30,7 +31,7 @@ t.test('a directory of a node that was killed', async (t) => {
   await withNode(path, { hours: 4 }, async (client, node) => {
     // The data has engine and queue level 5, which the leader raises to the baseline.
     for (const level of ['engine-level:7', 'queue.level:6', 'lock.level:3'])
-      t.ok(node.core.config.features!.includes(level), level);
+      t.ok(node[INTERNALS].core.config.features!.includes(level), level);
     const effects: string[] = [];
     const order = client.workflow('order', ORDER, orderCode(effects));
     const moved = client.workflow('order', ORDER, async (run) => {

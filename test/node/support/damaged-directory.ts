@@ -4,6 +4,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client, RaftNode } from '../../../lib/index.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 export const itemOf = (n: number): string => `<item ${1000 + n}>`;
 
@@ -16,7 +17,7 @@ export async function fillStock(client: Client): Promise<void> {
 
 /** Takes a snapshot with page files, however small the state is. */
 export async function saveInPages(node: RaftNode): Promise<void> {
-  Object.defineProperty(node.state.pager, 'isWorthNaming', { value: true });
+  Object.defineProperty(node[INTERNALS].state.pager, 'isWorthNaming', { value: true });
   const { appliedIndex } = node.status();
   node.snapshot();
   while (node.status().snapshotIndex < appliedIndex || node.metrics().snapshots.running) await sleep(10);

@@ -11,6 +11,7 @@ import { forgetReadAhead, isValueOf, rot } from '../../sim/support/rot.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const host = new CommandHost();
 t.teardown(() => host.close());
@@ -49,7 +50,7 @@ function rotLeaf(nth: number): void {
       span === null && height === 0 && Buffer.from(key).includes('keys\0') && --nth === 0,
   );
   // The search has loaded the page, and the backup would use that good copy.
-  damaged.leader.raft!.state.pager.maintain();
+  damaged.leader.raft![INTERNALS].state.pager.maintain();
   forgetReadAhead(damaged.leader);
 }
 rot(damaged.leader, (place) => isValueOf(place, 'same') || isValueOf(place, 'changed'));

@@ -21,6 +21,7 @@ import { ask, errorOf } from '../support/http.ts';
 import { addressesOf } from '../../../lib/server/routes/operation-routes.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { AuthFile } from './support/auth-file.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** The right follows from the method here, so an operation that is declared with the wrong one is noticed. */
 const DATA_ROUTES = OPERATIONS.flatMap(addressesOf).map(({ method, path }): [string, Right] => [
@@ -169,12 +170,12 @@ for (const [place, server] of servers) {
   t.test(`binary, ${place}`, async (t) => {
     t.strictSame(Object.keys(RightsOfKind), Object.keys(KINDS), 'each kind is in the table');
     t.strictSame(
-      [...leader.adminOps.keys()].sort(),
+      [...leader[INTERNALS].adminOps.keys()].sort(),
       Object.keys(OPS)
-        .filter((op) => leader.adminOps.has(op))
+        .filter((op) => leader[INTERNALS].adminOps.has(op))
         .sort(),
     );
-    t.equal(leader.adminOps.size, Object.keys(OPS).length - 1, 'and each operation');
+    t.equal(leader[INTERNALS].adminOps.size, Object.keys(OPS).length - 1, 'and each operation');
     for (const [right, token] of tokens) {
       const requests: [string, Buffer, boolean][] = [];
       for (const [kind, needed] of Object.entries(KINDS) as [keyof typeof KINDS, readonly Right[]][]) {

@@ -17,7 +17,7 @@ import { AuthFile } from './support/auth-file.ts';
 
 /** A node whose backup never ends. */
 class BackupNode extends FakeNode {
-  async backup(): Promise<Backup> {
+  override async backup(): Promise<Backup> {
     const origin = { clusterId: 'c', nodeId: 1, createdMs: 1, machine: 'stack', machineVersion: 1 };
     return {
       index: 7,

@@ -1,12 +1,13 @@
 // @shares-process
 import t from '../../support/tap.ts';
 import { FanOut } from '../../../lib/server/conversions/fan-out.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 t.test(
   'streams write in order, the event loop runs in between, and the node is told meanwhile',
   async (t) => {
     const counts: number[] = [];
-    const fanOut = FanOut.of({ countFanOut: (more) => counts.push(more) });
+    const fanOut = FanOut.of({ [INTERNALS]: { countFanOut: (more) => counts.push(more) } });
     const order: number[] = [];
     let beforeIteration = -1;
     setImmediate(() => (beforeIteration = order.length));

@@ -18,7 +18,7 @@ class BackupNode extends FakeNode {
   pieces: () => AsyncIterable<Uint8Array> = async function* () {};
   refusal: CordwoodError | null = null;
 
-  async backup(): Promise<Backup> {
+  override async backup(): Promise<Backup> {
     if (this.refusal !== null) throw this.refusal;
     const origin = {
       clusterId: 'c'.repeat(32),

@@ -236,7 +236,7 @@ t.test('a node that stops closes its streams properly', async (t) => {
 t.test('a caller that loses the right to read during the request gets no data', async (t) => {
   const live = new LiveStream(
     { node, httpTotals: new HttpTotals(), scopes: new Scopes(node, [], null) },
-    null,
+    undefined as never,
     { of: () => undefined as never },
     [],
   );

@@ -4,7 +4,6 @@ import { Client } from '../../../lib/client.ts';
 import { startServer } from '../../../lib/server.ts';
 import { NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { until } from '../../support/until.ts';
-import { FakeNode } from '../support/fake-node.ts';
 
 /** Samples by name and labels; throws at a line that is none. */
 function parse(text: string): Map<string, number> {
@@ -131,11 +130,4 @@ t.test('a machine’s metric with an invalid name is left out, with one warning'
   }
   t.equal(lines.length, 1);
   t.match(lines[0], /"a b".*"c\\nd 5".*"e-f_total".*text/);
-});
-
-t.test('a node without metrics and backups refuses these requests', async (t) => {
-  const server = await startServer({ node: new FakeNode(), listen: { port: 0 } });
-  t.teardown(() => server.close());
-  t.equal((await fetch(`http://${server.address}/metrics`)).status, 400);
-  t.equal((await fetch(`http://${server.address}/v1/admin/backup`)).status, 400);
 });

@@ -9,6 +9,7 @@ import { until } from '../../support/until.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask } from '../support/http.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** Reads messages until one is as `isSo` wants it, and returns its text. */
 async function told(socket: WebSocket, isSo: (message: OverviewMessage) => boolean): Promise<string> {
@@ -55,13 +56,13 @@ t.test('the overview does not wake an idle cluster', async (t) => {
   t.teardown(() => server.close());
   /** Who has woken the leader. A node does so automatically, too, when its disk or process stands still. */
   const wakes: string[] = [];
-  const wakeLeader = leader.core.wakeLeader.bind(leader.core);
-  leader.core.wakeLeader = () => {
+  const wakeLeader = leader[INTERNALS].core.wakeLeader.bind(leader[INTERNALS].core);
+  leader[INTERNALS].core.wakeLeader = () => {
     wakes.push(new Error('woken').stack!);
     wakeLeader();
   };
   const look = async (...paths: string[]): Promise<void> => {
-    await until('the leader to be silent', () => leader.core.quiescent);
+    await until('the leader to be silent', () => leader[INTERNALS].core.quiescent);
     for (const path of paths) t.equal((await ask(server.port, path)).status, 200);
   };
   await look('/v1/overview', '/v1/overview/history', '/v1/overview');

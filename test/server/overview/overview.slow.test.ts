@@ -12,6 +12,7 @@ import { pushValues } from '../../node/support/stack-values.ts';
 import { replacing } from '../../support/replacing.ts';
 import { ask } from '../support/http.ts';
 import { open, untilOverview } from '../support/overview.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const ELECTION_TIMEOUT_MS = 1000;
 
@@ -139,7 +140,7 @@ t.test('a node that must not take part reports that in its overview', async (t) 
 t.test('two first overviews at once both wait for the summaries of the other nodes', async (t) => {
   const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
-  const feed = new OverviewFeed(node, node.telemetry, new ClientTable());
+  const feed = new OverviewFeed(node, node[INTERNALS].telemetry, new ClientTable());
   let made = 0;
   const both = [feed.overview(), feed.overview()].map((overview) => overview.then(() => made++));
   // No timer can fire before this.

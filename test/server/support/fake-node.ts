@@ -4,10 +4,9 @@ import {
   encodeResponse,
   frameKind,
   frameRequestId,
-  type Levels,
 } from '../../../protocol/client/client-codec.ts';
 import { Kind, Limits, Status } from '../../../protocol/constants.ts';
-import { errorCodeOfStatus, type ErrorCode } from '../../../protocol/errors.ts';
+import { CordwoodError, errorCodeOfStatus, type ErrorCode } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
@@ -15,13 +14,22 @@ import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import type { Sink } from '../../../lib/node/0-base/loop/replies.ts';
 import type { LeaderInfo } from '../../../lib/node/5-leadership/leader-watch.ts';
 import type { Requests } from '../../../lib/node/8-api/requests/requests.ts';
-import type { NodeStatus, PeerStatus } from '../../../lib/node/8-api/status/status.ts';
+import type { NodeMetrics, NodeStatus, PeerStatus } from '../../../lib/node/8-api/status/status.ts';
+import type { Backup, BackupOptions } from '../../../lib/node/7-repair/files/backup.ts';
+import { INTERNALS, type ServerInternals } from '../../../lib/node/8-api/requests/internals.ts';
+import type { Explanation } from '../../../lib/node/8-api/status/explain.ts';
+import { fakeInternals } from '../../client/support/fake-internals.ts';
+import { Rig } from '../../duties/driver/rig.ts';
 
 interface Work {
   readonly bytes: Buffer;
   readonly sink: Sink;
   readonly query: boolean;
 }
+
+/** A real node whose clock stands still. It supplies the figures that a fake one lacks. */
+const { node: idle } = await Rig.start();
+const ignore = (): void => undefined;
 
 function isOnlyUpkeep(bytes: Buffer): boolean {
   const kind = frameKind(bytes, 0);
@@ -37,7 +45,8 @@ export class FakeNode implements Requests {
   clusterId: string = 'fake';
   maxFrameBytes: number = Limits.maxFrameBytes;
   leader: LeaderInfo | null = { id: 1, address: '127.0.0.1:1' };
-  readonly levels: Levels = {};
+  readonly failure = null;
+  readonly keeps = [];
   quarantine: string | null = null;
   quarantineCode: ErrorCode = 'LOG_DAMAGED';
   diskFull = false;
@@ -53,6 +62,20 @@ export class FakeNode implements Requests {
   refused = 0;
   detached = 0;
   readonly state: ReplicatedState = new ReplicatedState(new StackMachine());
+  readonly [INTERNALS]: ServerInternals = {
+    ...fakeInternals(this.state),
+    holdings: this.state.machine,
+    memberAddresses: [],
+    telemetry: idle[INTERNALS].telemetry,
+    isAwaitingTransfer: false,
+    memoryLimitBytes: Infinity,
+    onMemberAddresses: () => ignore,
+    onCertificates: () => ignore,
+    serviceStatus: () => null,
+    whyNotReady: () => idle[INTERNALS].whyNotReady(),
+    tellIdentities: ignore,
+    countFanOut: ignore,
+  };
   #queue: Work[] = [];
   #scheduled = false;
   #leaderListeners = new Set<(leader: LeaderInfo | null) => void>();
@@ -114,11 +137,29 @@ export class FakeNode implements Requests {
     for (const listener of this.#leaderListeners) listener(leader);
   }
 
-  onLevels(): () => void {
-    return () => undefined;
+  metrics(): NodeMetrics {
+    return idle.metrics();
   }
 
-  service(): undefined {}
+  explain(): Explanation {
+    return idle.explain();
+  }
+
+  backup(_options: BackupOptions): Promise<Backup> {
+    return Promise.reject(new CordwoodError('BUSY', 'a fake node has no backup'));
+  }
+
+  isCaughtUp(): Promise<boolean> {
+    return Promise.resolve(true);
+  }
+
+  addFindings(): () => void {
+    return ignore;
+  }
+
+  reloadCertificates(): Promise<null> {
+    return Promise.resolve(null);
+  }
 
   status(): NodeStatus {
     const member = { id: 1, peerAddress: '127.0.0.1:2' };

@@ -6,6 +6,7 @@ import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const HOUR_MS = 3_600_000;
 const newMachine = (): ReturnType<typeof combine> =>
@@ -89,5 +90,5 @@ t.test("a change of leaders does not give a dead holder's lease back the time th
   const passedMs = simulation.nowMs - beganMs;
   t.ok(passedMs >= 20_000 && passedMs <= 22_000, `after ${passedMs} ms`);
   await simulation.run(200);
-  t.equal(new Set(simulation.nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+  t.equal(new Set(simulation.nodes.map(({ raft }) => raft![INTERNALS].state.hash())).size, 1);
 });

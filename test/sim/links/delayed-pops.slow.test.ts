@@ -10,6 +10,7 @@ import { runOperation } from '../../../lib/operations/run-operation.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Deployment } from '../pairs/deployment.ts';
 import { LinkRun } from './link-run.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const LARGE = new Uint8Array(1_800_000).fill(7);
 /** One copy of the large value takes 12 s, which is more than twice the timeout. */
@@ -23,7 +24,7 @@ async function callerAt(
 ): Promise<(operation: Operation, fields?: Fields) => ReturnType<typeof runOperation>> {
   const client = run.clientOf(node, TIMEOUT_MS);
   await run.finish(client.stack('session').push(1));
-  const call = { timeoutMs: TIMEOUT_MS, isAnswerDelayed: () => node.raft!.isAwaitingTransfer };
+  const call = { timeoutMs: TIMEOUT_MS, isAnswerDelayed: () => node.raft![INTERNALS].isAwaitingTransfer };
   return (operation, fields) => runOperation(client, { operation, fields: { name: 's', ...fields } }, call);
 }
 
@@ -33,7 +34,7 @@ t.test('a follower waits for popped values while they arrive', async (t) => {
   const call = await callerAt(run, follower);
   await run.finish(run.clientOf(run.leader).stack('s').pushMany(['moved', 'small', LARGE]));
   await run.simulation.run(1000);
-  t.notOk(follower.raft!.isAwaitingTransfer);
+  t.notOk(follower.raft![INTERNALS].isAwaitingTransfer);
   run.impair([run.leader], [follower], NARROW);
   const results = await run.finish(
     Promise.all([call(Stacks.pop), call(Stacks.pop), call(Stacks.move, { to: 'other' })]),
@@ -41,7 +42,7 @@ t.test('a follower waits for popped values while they arrive', async (t) => {
   const values = [LARGE, 'small', 'moved'].map(encodeValue);
   t.ok(results.every((result, i) => Buffer.compare(result!['value'] as Uint8Array, values[i]!) === 0));
   await run.simulation.run(3000);
-  t.notOk(follower.raft!.isAwaitingTransfer);
+  t.notOk(follower.raft![INTERNALS].isAwaitingTransfer);
 });
 
 t.test('a leader waits for the commit of a pop while the entries before it leave', async (t) => {

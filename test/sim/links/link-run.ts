@@ -6,6 +6,7 @@ import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { Lane } from '../../../protocol/constants.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const CALL_INTERVAL_MS = 200;
 
@@ -45,7 +46,9 @@ export class LinkRun {
   }
 
   get elections(): number {
-    return Math.max(...this.simulation.nodes.map(({ raft }) => raft?.core.term ?? 0)) - this.#term;
+    return (
+      Math.max(...this.simulation.nodes.map(({ raft }) => raft?.[INTERNALS].core.term ?? 0)) - this.#term
+    );
   }
 
   /** Adds a fault to what any of `senders` sends to any of `receivers`. */

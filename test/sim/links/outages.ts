@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { Lane } from '../../../protocol/constants.ts';
 import type { Gaps, LinkRun } from './link-run.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 export const WRONG_MTU: { readonly maxPacketBytes: number } = { maxPacketBytes: 1400 };
 
@@ -51,7 +52,7 @@ export const outages: Readonly<Record<string, (run: LinkRun) => Promise<void>>> 
         sick.raft!.explain().summary,
         new RegExp(`link from node ${run.leader.id} to node ${sick.id}`),
       );
-      assert.match(sick.raft!.whyNotReady().message, /link with the leader, node \d, has stalled/);
+      assert.match(sick.raft![INTERNALS].whyNotReady().message, /link with the leader, node \d, has stalled/);
       assert.deepEqual(run.stalledPeers(run.leader), [sick.id]);
       assert.ok(await run.isReady(run.followers[1]!));
     }

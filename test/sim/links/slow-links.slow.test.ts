@@ -5,6 +5,7 @@ import { LinkChecks } from '../../../lib/node/3-apply-writes/links/link-checks.t
 import { Lane } from '../../../protocol/constants.ts';
 import { LinkRun } from './link-run.ts';
 import { WRONG_MTU } from './outages.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const VALUE_BYTES = 1_800_000;
 /** One copy of the value takes 12 s, which is longer than any timeout between nodes. */
@@ -83,7 +84,7 @@ t.test('a follower behind a slow transfer is not ready, and names the transfer',
   const message = new RegExp(`slow transfer .* node ${run.leader.id}`);
   t.match(follower.raft!.explain().summary, message);
   t.strictSame([await run.isReady(follower), await run.isReady(run.followers[1]!)], [false, true]);
-  t.match(follower.raft!.whyNotReady(), { code: 'NOT_READY', message });
+  t.match(follower.raft![INTERNALS].whyNotReady(), { code: 'NOT_READY', message });
   await t.rejects(run.finish(follower.raft!.ready({ timeoutMs: 200 })), { code: 'TIMEOUT', message });
   await run.simulation.run(5000);
   t.ok(await run.isReady(follower));

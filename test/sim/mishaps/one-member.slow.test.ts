@@ -8,6 +8,7 @@ import { planRecovery } from '../../../lib/node/4-serve-requests/members/recover
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { ShopCluster } from './mishap-run.ts';
 import { Mishap } from './mishap.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 t.test('a leader that cannot replace its files hands over', async (t) => {
   const cluster = new ShopCluster(1, 3, undefined);
@@ -85,7 +86,7 @@ for (const after of ['a restart', 'a drop', 'it was given up'])
       await add(100);
       await restart(() => undefined);
       t.strictSame(
-        node.raft!.core.config.decisions!.at(-1)!.number,
+        node.raft![INTERNALS].core.config.decisions!.at(-1)!.number,
         isGivenUp ? 2 : 1,
         'the run since the loss is retired, and the one before it only if it was given up',
       );

@@ -21,6 +21,7 @@ import { Deployment, type DeploymentOptions } from '../pairs/deployment.ts';
 import { http } from '../pairs/protocols.ts';
 import { entriesOnDisk } from '../support/log-rot.ts';
 import { numbersIn, WriteLedger, type WriteOutcome } from './write-ledger.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 interface Cluster {
   readonly deployment: Deployment;
@@ -184,7 +185,7 @@ t.test('the commands of an expired session move to the next one in order', (t) =
   withCluster({}, (cluster) =>
     onFollower(cluster, async (client) => {
       await client.stack('s').create();
-      const [session] = cluster.leader.raft!.state.idleSessions(0, Infinity, 1);
+      const [session] = cluster.leader.raft![INTERNALS].state.idleSessions(0, Infinity, 1);
       const bytes = frame({ kind: Kind.closeSession, session: session! });
       const sink = { out: new ByteWriter(), flush: () => undefined };
       const sizes = [];
@@ -197,7 +198,7 @@ t.test('the commands of an expired session move to the next one in order', (t) =
         await Promise.all(sizes),
         times(200, (n) => n + 1),
       );
-      t.not(cluster.leader.raft!.state.idleSessions(0, Infinity, 1)[0], session);
+      t.not(cluster.leader.raft![INTERNALS].state.idleSessions(0, Infinity, 1)[0], session);
     }),
   ),
 );

@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import { Replies } from '../../../lib/node/0-base/loop/replies.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const [CLIENTS, WRITES, IN_FLIGHT] = [12, 400, 64];
 
@@ -26,7 +27,7 @@ t.test(
       for (let n = 0; n < IN_FLIGHT; n++) loop().catch((error: unknown) => simulation.fail(error as Error));
     }
     await simulation.until('all answers', () => done === CLIENTS * WRITES, 30_000);
-    const logged = leader.raft!.state.frames / done;
+    const logged = leader.raft![INTERNALS].state.frames / done;
     t.ok(
       refusals().some(({ args }) => args[4] === Status.busy),
       'the leader was overloaded',

@@ -7,6 +7,7 @@ import type { QueryMeta } from '../../../lib/machine/state-machine.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
 import { SimulatedCluster } from '../../support/cluster/simulated-cluster.ts';
 import { Random } from '../../support/random.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const SEEDS = 8;
 const CALLS = 150;
@@ -162,7 +163,7 @@ t.test('no call fails, and none waits for the transaction that waits for it', as
     // The other calls may wait for a hold, which is its purpose.
     await program.cluster.settle(Promise.all([program.mix(Infinity), program.transact()]));
     t.strictSame(program.faults, [], `seed ${seed}`);
-    holds += (program.cluster.leader!.raft!.replica as ReplicatedState).holds.newest;
+    holds += (program.cluster.leader!.raft![INTERNALS].replica as ReplicatedState).holds.newest;
   }
   t.ok(holds >= SEEDS / 2, `${holds} holds`);
 });

@@ -13,6 +13,7 @@ import { beginFault, type FaultCode } from '../support/passing-fault.ts';
 import { isValueOf, recordsOf, rot, rotInnerPages, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const MAP = 'rotten';
 /** The first is longer than what a node reads ahead, where it would still have a good copy. */
@@ -127,7 +128,7 @@ export const diskEvents: readonly ClusterEvent[] = [
       );
       const { lastIndex } = (await deployment.ready()).core;
       await deployment.until('all to have them', () =>
-        nodes.every(({ raft }) => raft!.state.appliedIndex >= lastIndex),
+        nodes.every(({ raft }) => raft![INTERNALS].state.appliedIndex >= lastIndex),
       );
       await withoutCaches(deployment, nodes, async () => {
         for (const node of nodes)
@@ -312,7 +313,7 @@ export const diskEvents: readonly ClusterEvent[] = [
         });
       });
       for (const { raft, storage } of nodes) {
-        const { commands } = raft!.state.refusals.recorded;
+        const { commands } = raft![INTERNALS].state.refusals.recorded;
         assert.ok(commands.length > 0, 'the replay has not met the damage');
         assert.ok(commands.every(skipsLostValues), 'a command was refused');
         assert.ok(!storage.disk.files().some((path) => path.includes('undone-')), 'a command was undone');
@@ -400,7 +401,8 @@ async function withoutCaches(
   harm: () => Promise<void>,
 ): Promise<void> {
   const before = nodes.map(({ memory }) => memory.imposedCacheBytes);
-  for (const { memory, raft } of nodes) raft!.state.pager.budgetBytes = memory.imposedCacheBytes = 0;
+  for (const { memory, raft } of nodes)
+    raft![INTERNALS].state.pager.budgetBytes = memory.imposedCacheBytes = 0;
   await deployment.sleep(200);
   for (const node of nodes) node.run(() => node.raft!.snapshot());
   await deployment.sleep(deployment.snapshotWaitMs);
@@ -415,8 +417,8 @@ async function withoutCaches(
 function isWhole({ id, raft, storage }: SimNode): boolean {
   assert.ok(raft !== null, `node ${id} has stopped`);
   // The programs may need none of the pages, and the scrubber is slow.
-  if (raft.core.installing || attempt(() => raft.state.hash()) === null) return false;
-  const { pager } = raft.state;
+  if (raft[INTERNALS].core.installing || attempt(() => raft[INTERNALS].state.hash()) === null) return false;
+  const { pager } = raft[INTERNALS].state;
   const isServing = raft.explain().findings.every(({ code }) => code !== 'QUARANTINED');
   return pager.lost === null && pager.bad.isEmpty && isServing && !storage.hasDamagedPages();
 }

@@ -17,6 +17,7 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { type Deployment, MIN_FREE_BYTES } from './deployment.ts';
 import { diskEvents } from './disk-events.ts';
 import type { ClusterEvent } from './pair-run.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** Longer than a call may take by default. */
 const PAST_CALLS_MS = 8000;
@@ -193,7 +194,7 @@ export const events: readonly ClusterEvent[] = [
       for (const program of run.programs) program.kill();
       await deployment.sleep(4000);
       const { raft } = await deployment.ready();
-      const timeMs = raft!.state.clock!.read();
+      const timeMs = raft![INTERNALS].state.clock!.read();
       // What expires from now on stands for the mistake.
       await deployment.sleep(PAST_CALLS_MS);
       await deployment.until('the backup', () => raft!.metrics().backup!.lagMs === 0);

@@ -9,6 +9,7 @@ import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { Deployment, type DeploymentOptions } from './deployment.ts';
 import { type Costs, Program, type ProgramDeps } from './program.ts';
 import type { Workload, WorkloadRun } from './workload.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** Something that happens in the life of a cluster. */
 export interface ClusterEvent extends Costs {
@@ -148,12 +149,12 @@ export class PairRun implements ProgramDeps {
   async #checkNodes(): Promise<void> {
     const { deployment } = this;
     const leader = await deployment.ready();
-    const states = deployment.nodes.map((node) => node.raft!.state);
+    const states = deployment.nodes.map((node) => node.raft![INTERNALS].state);
     await deployment.until('equal logs', () =>
       states.every(({ appliedIndex }) => appliedIndex === leader.core.lastIndex),
     );
     assert.equal(new Set(states.map((state) => state.hash())).size, 1, 'the states of the nodes differ');
-    const residue = snapshotBytes(leader.raft!.state.machine) - emptyMachineBytes;
+    const residue = snapshotBytes(leader.raft![INTERNALS].state.machine) - emptyMachineBytes;
     const allowed = RESIDUE_BYTES + (RESIDUE_BYTES_PER_S * deployment.simulation.nowMs) / 1000;
     assert(residue <= allowed, `all data was deleted, and the machine still holds ${residue} bytes`);
     for (const { id, raft } of deployment.nodes)
@@ -208,7 +209,7 @@ export async function loadServer(): Promise<void> {
   const script = async (): Promise<void> => {
     const leader = await deployment.ready();
     await deployment.within(deployment.newProcess().runtime, () => touchEveryApi(deployment.addresses));
-    emptyMachineBytes = snapshotBytes(leader.raft!.state.machine);
+    emptyMachineBytes = snapshotBytes(leader.raft![INTERNALS].state.machine);
   };
   await deployment.run(script, () => new Promise((resolve) => realTimeout(resolve, 5)));
 }

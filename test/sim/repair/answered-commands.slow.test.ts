@@ -15,6 +15,7 @@ import {
 import { caughtUp } from '../support/left-behind.ts';
 import { pageFilesOf } from '../support/paged-cluster.ts';
 import { forgetReadAhead, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const OLD = 'in a page of keys';
 
@@ -46,7 +47,7 @@ async function answerThenRot(nodes: number, changes: boolean): Promise<DamagedCl
     node.storage.damages++;
   }
   // What was read ahead would still be a good copy.
-  for (const files of cluster.nodes.map(({ raft }) => raft?.state.pager.files))
+  for (const files of cluster.nodes.map(({ raft }) => raft?.[INTERNALS].state.pager.files))
     if (files) Object.assign(files, { readAhead: new ReadAhead(files.device) });
   return cluster;
 }
@@ -59,12 +60,12 @@ for (const changes of [true, false])
     const cluster = await answerThenRot(3, changes);
     const { client, nodes, simulation } = cluster;
     nodes[0]!.start();
-    await simulation.until('a rewind', () => nodes[1]!.raft!.isRewinding, 10_000);
+    await simulation.until('a rewind', () => nodes[1]!.raft![INTERNALS].isRewinding, 10_000);
     scrubs.restore();
     for (const node of nodes) await caughtUp(cluster, node);
     t.equal(await cluster.one(client.map('v').get(keyOf(99))), 'acknowledged');
     t.strictSame(
-      nodes.flatMap(({ raft }) => raft!.state.refusals.recorded.commands),
+      nodes.flatMap(({ raft }) => raft![INTERNALS].state.refusals.recorded.commands),
       [],
     );
     if (changes) t.equal(await cluster.one(client.map('v').get(keyOf(50))), 'new');

@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { DamagedCluster } from '../support/damaged-cluster.ts';
 import { pageFilesOf } from '../support/paged-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const LOST = Buffer.alloc(3000, 'lost ');
 
@@ -53,5 +54,5 @@ for (const [size, end] of [
       else disk.rename(`${path}.away`, path);
     t.equal(await cluster.one(client.map('done').get('k')), 'acknowledged');
     await cluster.one(client.stack('s').push(1));
-    t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 0);
+    t.equal(cluster.leader.raft![INTERNALS].state.refusals.recorded.commands.length, 0);
   });

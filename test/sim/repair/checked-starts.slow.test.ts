@@ -5,6 +5,7 @@ import { collection, defineMachine } from '../../../lib/index.ts';
 import { AnswerRecorder } from '../../../lib/node/0-base/opened/answer-recorder.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster, keepPageFiles } from '../support/damaged-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const MARK = 'the account that rots';
 
@@ -44,12 +45,12 @@ async function bank(size: number) {
 t.test('it gets the page as it was before that command, and still knows what it has answered', async (t) => {
   const { cluster, errors, restart } = await bank(3);
   const { leader } = cluster;
-  const { answeredIndex } = leader.raft!.state.effects!;
+  const { answeredIndex } = leader.raft![INTERNALS].state.effects!;
   await restart(leader);
   t.strictSame(errors, []);
-  t.equal(new Set(cluster.nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+  t.equal(new Set(cluster.nodes.map(({ raft }) => raft![INTERNALS].state.hash())).size, 1);
   t.equal(cluster.count('snapshots installed'), 0);
-  t.equal(leader.raft!.state.effects!.answeredIndex, answeredIndex);
+  t.equal(leader.raft![INTERNALS].state.effects!.answeredIndex, answeredIndex);
 });
 
 t.test('other code is refused after the repair, and the old code starts again', async (t) => {

@@ -6,6 +6,7 @@ import { DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isValueOf, recordsOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 for (const isWritten of [false, true])
   t.test(`a leaf is rebuilt around lost values, for a ${isWritten ? 'command' : 'query'}`, async (t) => {
@@ -25,7 +26,7 @@ for (const isWritten of [false, true])
     t.equal(cluster.count('snapshots installed'), 0);
     for (const node of nodes) node.crash(true);
     await cluster.put(1);
-    t.equal(leader.raft!.state.pager.files!.voids, 4, 'further gaps get addresses of their own');
+    t.equal(leader.raft![INTERNALS].state.pager.files!.voids, 4, 'further gaps get addresses of their own');
     t.strictSame(await cluster.unread(20), lost);
     t.match(await cluster.lostInBackup(), { length: 4 });
     await cluster.done(lost.map((n) => map.put(keyOf(n), valueOf(n))));
@@ -162,5 +163,5 @@ t.test('a transaction whose first read fails leaves no view behind', async (t) =
     code: 'DATA_LOST',
   });
   await cluster.simulation.run(100);
-  t.equal(cluster.leader.raft!.state.views.count, 0);
+  t.equal(cluster.leader.raft![INTERNALS].state.views.count, 0);
 });

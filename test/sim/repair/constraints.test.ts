@@ -9,6 +9,7 @@ import { codeOf, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { rotValue } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const FLAGS = ['forbidsSnapshots', 'awaitsCopy', 'awaitsEntries', 'isOutOfService'] as const;
 
@@ -40,7 +41,7 @@ t.test('a command that waits for a page restricts the node until a member has su
   const flagsOf = (repair: RepairConstraints): string[] => FLAGS.filter((flag) => repair[flag]);
   for (const repair of waiting) {
     t.strictSame(flagsOf(repair), FLAGS);
-    t.equal(repair.applyLimit, others[0]!.raft!.state.appliedIndex);
+    t.equal(repair.applyLimit, others[0]!.raft![INTERNALS].state.appliedIndex);
     t.equal(repair.rewindIndex, snapshotIndex);
   }
 

@@ -15,6 +15,7 @@ import type { JobTables } from '../../../lib/data/queues/state/job-tables.ts';
 import { workOf } from '../../../lib/machine/lookups.ts';
 import { beforeFinalizing, DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const HOUR_MS = 3_600_000;
 const SOME = ['DATA_LOST', 'ok'];
@@ -178,7 +179,10 @@ for (const [what, isHit] of [
     }
     const names: string[] = [];
     const end = unlessLost(() => {
-      for (const { name } of workOf(cluster.leader.raft!.state.machine, { timeMs: 0, waiters: null }))
+      for (const { name } of workOf(cluster.leader.raft![INTERNALS].state.machine, {
+        timeMs: 0,
+        waiters: null,
+      }))
         names.push(name);
     });
     t.match([names.at(-1), end], ['c', { code: 'DATA_LOST' }]);

@@ -8,10 +8,11 @@ import { fullDiskChaos, lossChaos, onlyMaps, rotChaos } from '../support/disk-ch
 import { rotValue } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { beginFault } from '../support/passing-fault.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const COUNT = 160;
 const OPTIONS = { minFreeBytes: 100_000, snapshotLogBytes: 1 << 30 };
-const roomOf = ({ raft }: SimNode) => raft!.state.pager.room;
+const roomOf = ({ raft }: SimNode) => raft![INTERNALS].state.pager.room;
 
 async function withFree(size: number, freeBytes: number): Promise<DamagedCluster> {
   const cluster = await new DamagedCluster(size, { machine: onlyMaps, options: OPTIONS }).withValues(COUNT);
@@ -25,13 +26,13 @@ t.test('damage in all files of all nodes heals without room for a second copy', 
   const cluster = await withFree(3, 150_000);
   for (const node of cluster.nodes) {
     for (let n = node.id; n < COUNT; n += 12) rotValue(node, n);
-    const { pager } = node.raft!.state;
+    const { pager } = node.raft![INTERNALS].state;
     for (const number of pager.files!.byNumber.keys()) pager.markDamaged(number, 0);
   }
   await cluster.healed();
   t.strictSame(await cluster.unread(COUNT), []);
   for (const { raft } of cluster.nodes)
-    t.notOk([...raft!.state.pager.files!.byNumber.values()].some(({ isDamaged }) => isDamaged));
+    t.notOk([...raft![INTERNALS].state.pager.files!.byNumber.values()].some(({ isDamaged }) => isDamaged));
 });
 
 for (const freeBytes of [150_000, 500_000])
@@ -44,7 +45,7 @@ for (const freeBytes of [150_000, 500_000])
       for (const n of lost) rotValue(leader, n);
       t.strictSame(await cluster.unread(COUNT), lost);
       await simulation.run(3000);
-      const calls = t.capture(leader.raft!.state.pager, 'checkpoint');
+      const calls = t.capture(leader.raft![INTERNALS].state.pager, 'checkpoint');
       await simulation.run(3000);
       t.equal(calls().length, 0);
       t.ok(roomOf(leader).spareBytes > OPTIONS.minFreeBytes);
@@ -78,7 +79,7 @@ for (const crashes of [false, true])
       for (let n = 0; n < 1200; n += 15) await cluster.one(notes.send('remove', n));
       const { lastIndex } = node.core;
       node.storage.fill(130_000);
-      t.ok(node.raft!.state.pager.unsavedBytes > 260_000);
+      t.ok(node.raft![INTERNALS].state.pager.unsavedBytes > 260_000);
       if (crashes) {
         node.crash(false);
         node.memory.imposedCacheBytes = 0;
@@ -105,7 +106,7 @@ t.test('a single node does not give up the last copy in its memory for space', a
   await cluster.done(upTo(COUNT / 2).map((n) => client.map('v').put(keyOf(2 * n), valueOf(2 * n))));
   leader.storage.fill(130_000);
   t.ok(rotValue(leader, 7));
-  const { pager } = leader.raft!.state;
+  const { pager } = leader.raft![INTERNALS].state;
   for (const number of pager.files!.byNumber.keys()) pager.markDamaged(number, 0);
   await simulation.run(5000);
   leader.storage.empty();
@@ -132,7 +133,7 @@ t.test('a node that nobody has asked for a snapshot outlasts a failed read', asy
   const end = beginFault(cluster.nodes, 'EIO');
   const added = codeOf(cluster.client.counter('c').add(1));
   await cluster.simulation.run(300);
-  t.ok(cluster.nodes[0]!.raft!.state.pager.lost);
+  t.ok(cluster.nodes[0]!.raft![INTERNALS].state.pager.lost);
   end();
   t.equal(await cluster.one(added), 'ok');
 });

@@ -5,6 +5,7 @@ import { HandOver } from '../../../lib/node/5-leadership/hand-over.ts';
 import { Snapshots } from '../../../lib/node/3-apply-writes/snapshots/snapshots.ts';
 import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
 import { isValueOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 withoutRounds(t);
 
@@ -111,18 +112,22 @@ t.test('nodes find more damage before they have saved a refusal, and a peer has 
   restartWithout(cluster, ['a']);
   await simulation.until(
     'one to continue',
-    () => nodes.some(({ raft }) => (raft?.state.appliedIndex ?? 0) >= lastIndex),
+    () => nodes.some(({ raft }) => (raft?.[INTERNALS].state.appliedIndex ?? 0) >= lastIndex),
     10_000,
   );
   await simulation.run(500);
   for (const node of nodes) {
     rot(node, (place) => isValueOf(place, keyOf(20)));
-    const { bad, files } = node.raft!.state.pager;
+    const { bad, files } = node.raft![INTERNALS].state.pager;
     for (const file of files!.byNumber.values()) bad.check(file);
   }
   await simulation.run(200);
   Snapshots.prototype.maybeTake = maybeTake;
-  await simulation.until('all', () => nodes.every(({ raft }) => raft!.state.appliedIndex >= lastIndex), 5000);
+  await simulation.until(
+    'all',
+    () => nodes.every(({ raft }) => raft![INTERNALS].state.appliedIndex >= lastIndex),
+    5000,
+  );
   await cluster.done<unknown>([client.queue('a').drop(), client.map('v').put(keyOf(20), 1)]);
   await cluster.verify();
 });
@@ -137,7 +142,11 @@ t.test('a discard waits for the word of a member that has just come back', async
   await t.rejects(cluster.one(client.queue('q').job(id)), { code: 'DATA_LOST' });
   await simulation.run(300);
   nodes[0]!.start();
-  await simulation.until('the member', () => nodes[0]!.raft?.core.leader === cluster.leader.id, 5000);
+  await simulation.until(
+    'the member',
+    () => nodes[0]!.raft?.[INTERNALS].core.leader === cluster.leader.id,
+    5000,
+  );
   // Its lanes connect one by one.
   await simulation.run(200);
   t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });

@@ -6,6 +6,7 @@ import { crashAndRot, DamagedCluster, keyOf, upTo, withoutRounds } from '../supp
 import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, recordsOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 withoutRounds(t);
 
@@ -43,7 +44,7 @@ for (const [widens, allCrash] of [
       for (const node of others)
         t.ok(rot(node, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, '')));
       // What was read ahead would still be a good copy.
-      for (const files of others.map(({ raft }) => raft!.state.pager.files!))
+      for (const files of others.map(({ raft }) => raft![INTERNALS].state.pager.files!))
         Object.assign(files, { readAhead: new ReadAhead(files.device) });
       behind.crash(false);
       behind.storage.tainted = true;

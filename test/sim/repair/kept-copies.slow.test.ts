@@ -8,6 +8,7 @@ import { asIfLarge, DamagedCluster } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../support/log-rot.ts';
 import { rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 for (const [needs, values, minFreeBytes] of [
   ['entries', 5, 1_400_000],
@@ -36,7 +37,7 @@ for (const [needs, values, minFreeBytes] of [
     cluster.simulation.network.heal();
     await cluster.simulation.until(
       'the end of the quarantine',
-      () => away.raft?.core.quarantined === false,
+      () => away.raft?.[INTERNALS].core.quarantined === false,
       10_000,
     );
     await t.resolves(cluster.verify());
@@ -68,7 +69,7 @@ t.test('a kept state makes room for the replay', async (t) => {
   // More than the cache may exceed its budget by.
   for (let i = 0; i < 42; i++) await cluster.one(client.stack('large').push(Buffer.alloc(500_000, i)));
   away.start();
-  const isBack = ({ raft }: typeof away): boolean => raft!.state.appliedIndex < 10;
+  const isBack = ({ raft }: typeof away): boolean => raft![INTERNALS].state.appliedIndex < 10;
   await simulation.until('a rewind', () => others.some(isBack), 10_000);
   const helper = others.find(isBack)!;
   helper.storage.fill(1_000_000);
@@ -103,6 +104,6 @@ t.test('a list of damaged files that cannot be read is not forgotten', async (t)
   leader.start();
   await simulation.until('the start', () => leader.raft !== null, 60_000);
   await simulation.run(1000);
-  t.ok(leader.raft!.state.pager.bad.count > 0);
+  t.ok(leader.raft![INTERNALS].state.pager.bad.count > 0);
   t.equal(new SavedStates(disk.fork(), 'data').readDamaged().length, 1);
 });

@@ -6,6 +6,7 @@ import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.
 import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, isValueOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 3);
 const STACKS = ['a', 'b', 'c'];
@@ -67,7 +68,8 @@ t.test('the log is kept for the last copy through snapshots, rewinds and restart
   }
   await cluster.simulation.until('the starts', () => others.every(({ raft }) => raft !== null), 5000);
   await cluster.simulation.run(10);
-  for (const { raft } of others) t.ok(raft!.state.pager.bad.count > 0, 'the damage is known at once');
+  for (const { raft } of others)
+    t.ok(raft![INTERNALS].state.pager.bad.count > 0, 'the damage is known at once');
   await t.rejects(cluster.one(cluster.client.stack('c').pop()), { code: 'DATA_LOST' });
   away!.start();
   await cluster.healed();
@@ -146,9 +148,9 @@ for (const role of ['leader', 'follower'])
     await cluster.one(client.counter('c').add(1));
     await simulation.run(500);
     rotStacks(others);
-    const { revision } = away.raft!.state;
+    const { revision } = away.raft![INTERNALS].state;
     const popped = client.stack('a').pop();
-    while (away.raft!.state.revision === revision) await simulation.run(0.05);
+    while (away.raft![INTERNALS].state.revision === revision) await simulation.run(0.05);
     away.crash(true);
     await simulation.run(6000);
     t.match(

@@ -7,6 +7,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { pageFilesOf, valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, recordsOf } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const COUNT = 150;
 const partOf = (n: number): Buffer => valueOf(n).subarray(0, 2000);
@@ -41,7 +42,7 @@ async function start({ nodes, simulation }: DamagedCluster, maxPages?: number): 
   for (const node of nodes) {
     node.start();
     await simulation.until('the start', () => node.raft !== null, 5000);
-    if (maxPages !== undefined) node.raft!.state.pager.bad.maxPages = maxPages;
+    if (maxPages !== undefined) node.raft![INTERNALS].state.pager.bad.maxPages = maxPages;
   }
 }
 
@@ -80,7 +81,7 @@ for (const maxPages of [undefined, 16]) {
     await cluster.put(5);
     await cluster.simulation.run(15_000);
     t.strictSame(
-      cluster.nodes.map(({ raft }) => raft!.state.pager.bad.count),
+      cluster.nodes.map(({ raft }) => raft![INTERNALS].state.pager.bad.count),
       [1, 1, 1],
     );
     t.strictSame(await cluster.unread(COUNT), []);
@@ -186,7 +187,7 @@ t.test('a full list has all pages that commands have needed, also after a rewind
   const cluster = await filled(new DamagedCluster(1));
   takeAway(cluster.leader, allButKeysAnd7);
   await start(cluster, 16);
-  const { bad, files, pools } = cluster.nodes[0]!.raft!.state.pager;
+  const { bad, files, pools } = cluster.nodes[0]!.raft![INTERNALS].state.pager;
   const pool = [...pools.all].find(({ numbers }) => numbers > COUNT)!;
   const isBad = (slab: number): boolean =>
     pool.addressOf(slab) !== 0 &&
@@ -253,7 +254,7 @@ t.test(
     takeAway(cluster.nodes[0]!, () => true)(true);
     await start(cluster, 16);
     await cluster.simulation.run(15_000);
-    t.notOk(cluster.nodes[0]!.raft!.state.pager.bad.isSearching);
+    t.notOk(cluster.nodes[0]!.raft![INTERNALS].state.pager.bad.isSearching);
     await cluster.one(cluster.client.stack('other').push(1));
     await cluster.save(cluster.nodes[0]!);
     cluster.nodes[0]!.crash(false);

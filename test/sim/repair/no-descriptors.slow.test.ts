@@ -5,6 +5,7 @@ import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const VALUES = 20;
 /** Several times as long as a read may fail before its page counts as lost. */
@@ -25,7 +26,7 @@ function failPageFiles(node: SimNode, code: string, operations = ['open', 'read'
 async function outlast<T>(t: Test, cluster: DamagedCluster, begin: () => Promise<T>): Promise<T> {
   const { leader, nodes, simulation } = cluster;
   const damaged: number[] = [];
-  leader.raft!.state.pager.onDamage = (file) => void damaged.push(file);
+  leader.raft![INTERNALS].state.pager.onDamage = (file) => void damaged.push(file);
   const failures = failPageFiles(leader, 'EMFILE');
   const call = begin();
   void codeOf(call);
@@ -79,7 +80,7 @@ for (const [code, operation, isDamaged] of [
     const { leader, simulation } = cluster;
     await cluster.put(5);
     let isMarked = false;
-    leader.raft!.state.pager.onDamage = () => void (isMarked = true);
+    leader.raft![INTERNALS].state.pager.onDamage = () => void (isMarked = true);
     const failures = failPageFiles(leader, code, [operation]);
     const fail = leader.storage.disk.onCall!;
     leader.storage.disk.onCall = (call) => (leader.storage.step === 'snapshot' ? fail(call) : undefined);
@@ -91,7 +92,7 @@ for (const [code, operation, isDamaged] of [
 t.test('a bad sector behind the shortage still counts as damage, after the usual time', async (t) => {
   const { client, leader, simulation } = await withValues(1);
   let isMarked = false;
-  leader.raft!.state.pager.onDamage = () => void (isMarked = true);
+  leader.raft![INTERNALS].state.pager.onDamage = () => void (isMarked = true);
   failPageFiles(leader, 'EMFILE');
   void codeOf(client.map('v').get(keyOf(2)));
   await simulation.run(SHORTAGE_MS);

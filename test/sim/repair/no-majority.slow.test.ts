@@ -8,6 +8,7 @@ import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/da
 import { entriesOnDisk, wipeEntry } from '../support/log-rot.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isValueOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 withoutRounds(t);
 
@@ -16,7 +17,8 @@ async function runOnly({ simulation }: DamagedCluster, nodes: readonly SimNode[]
   for (const node of nodes) node.start();
   for (let i = 0; i < 16; i++) {
     await simulation.run(500);
-    for (const { raft } of nodes) if (!raft!.core.installing) attempt(() => raft!.state.hash());
+    for (const { raft } of nodes)
+      if (!raft![INTERNALS].core.installing) attempt(() => raft![INTERNALS].state.hash());
   }
 }
 
@@ -54,7 +56,7 @@ for (const isHeldUp of [false, true])
     await cluster.done([client.stack('s').push(1)]);
     await cluster.healed();
     t.strictSame(damaged(nodes), []);
-    t.equal(behind.raft!.state.hash(), ahead.raft!.state.hash());
+    t.equal(behind.raft![INTERNALS].state.hash(), ahead.raft![INTERNALS].state.hash());
   });
 
 t.test('a page of keys and one of its values are repaired once a majority returns', async (t) => {
@@ -64,7 +66,7 @@ t.test('a page of keys and one of its values are repaired once a majority return
   rot(other, (place) => isValueOf(place, keyOf(7)), 20, 0x55, 20);
   for (const node of cluster.nodes) node.crash(true);
   await runOnly(cluster, [one, other]);
-  const texts = Array.from(one.raft!.state.pager.bad.all(), ({ missing }) => missing?.text);
+  const texts = Array.from(one.raft![INTERNALS].state.pager.bad.all(), ({ missing }) => missing?.text);
   t.match(texts, [/Node 3 may have a copy, but does not answer/], 'the data is not declared lost');
   await cluster.done([cluster.client.stack('s').push(1)]);
   await cluster.simulation.run(3000);

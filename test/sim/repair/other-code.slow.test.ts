@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import { collection, defineMachine, wrapMachine } from '../../../lib/index.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const LONG = { a: 'a'.repeat(200_000), b: 'b'.repeat(200_000) };
 
@@ -31,9 +32,9 @@ for (const other of [2, 3])
     // This part still verifies with the bytes of `same`.
     for (const node of [own, cluster.nodes[other - 1]!])
       rot(node, ({ span }) => (span?.offset ?? 0) > 0, 100, 0x55, 20_000);
-    for (const { raft } of cluster.nodes) t.throws(() => raft!.state.hash());
+    for (const { raft } of cluster.nodes) t.throws(() => raft![INTERNALS].state.hash());
     await cluster.simulation.run(3000);
-    t.throws(() => own.raft!.state.hash(), 'no node has a whole encoding');
+    t.throws(() => own.raft![INTERNALS].state.hash(), 'no node has a whole encoding');
   });
 
 t.test('all parts of a value come from one peer', async (t) => {
@@ -88,7 +89,7 @@ t.test('code with a further collection replays a discard', async (t) => {
   await t.rejects(cluster.done([bank.send('add', keyOf(0))]), { code: 'DATA_LOST' });
   const operator = simulation.client();
   const discarding = operator.admin.discardLost().catch(() => undefined);
-  const keys = (): unknown => leader.raft!.state.machine.counts!()['keys'];
+  const keys = (): unknown => leader.raft![INTERNALS].state.machine.counts!()['keys'];
   for (let i = 0; i < 20_000 && keys() === 80; i++) await simulation.run(0.1);
   t.ok(leader.raft!.status().snapshotIndex < leader.core.lastIndex);
   leader.crash(false);

@@ -4,6 +4,7 @@ import t from '../../support/tap.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { beginFault } from '../support/passing-fault.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const moments: Record<string, (cluster: DamagedCluster, node: SimNode) => Promise<unknown>> = {
   async 'all apply their logs after a start'({ nodes, simulation }) {
@@ -20,7 +21,11 @@ const moments: Record<string, (cluster: DamagedCluster, node: SimNode) => Promis
   async 'a snapshot is being installed'(cluster, node) {
     await cluster.one(cluster.client.admin.vacuum());
     node.start();
-    await cluster.simulation.until('the installation', () => node.raft?.core.installing === true, 5000);
+    await cluster.simulation.until(
+      'the installation',
+      () => node.raft?.[INTERNALS].core.installing === true,
+      5000,
+    );
   },
 };
 

@@ -7,12 +7,13 @@ import { skipsLostValues } from '../../../lib/machine/sessions/refusals.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const LOST = Buffer.alloc(3000, 'lost ');
 
 /** Returns the commands that a node has refused, rather than run without their values. */
 const refusedOn = ({ raft }: SimNode): unknown[] =>
-  raft!.state.refusals.recorded.commands.filter((command) => !skipsLostValues(command));
+  raft![INTERNALS].state.refusals.recorded.commands.filter((command) => !skipsLostValues(command));
 
 /** Takes jobs, and acknowledges each in a transaction that records it. */
 async function work(cluster: DamagedCluster, count: number): Promise<void> {
@@ -52,7 +53,10 @@ for (const [size, options] of [
     await work(cluster, 5);
     await restart(cluster);
 
-    t.ok(cluster.leader.raft!.state.refusals.recorded.commands.length > 0, 'the log has met the damage');
+    t.ok(
+      cluster.leader.raft![INTERNALS].state.refusals.recorded.commands.length > 0,
+      'the log has met the damage',
+    );
     t.equal(await cluster.one(client.map('done').count()), 5);
     t.strictSame(nodes.flatMap(refusedOn), []);
     await cluster.one(queue.push('again', { key: 'k' }));
@@ -103,19 +107,28 @@ async function replayingFailure(size: number, maxTries: number): Promise<Damaged
 t.test('a node that saves the decision after the others have continued catches up', async () => {
   const { nodes, simulation } = await replayingFailure(3, 2);
   const [first, , late] = nodes as [SimNode, SimNode, SimNode];
-  await simulation.until('the decision', () => Boolean(first.raft?.state.refusals.agreed.length), 10_000);
-  const { index } = first.raft!.state.refusals.agreed[0]!;
+  await simulation.until(
+    'the decision',
+    () => Boolean(first.raft?.[INTERNALS].state.refusals.agreed.length),
+    10_000,
+  );
+  const { index } = first.raft![INTERNALS].state.refusals.agreed[0]!;
   late.crash(true);
-  await simulation.until('the others', () => first.raft!.state.appliedIndex > index, 10_000);
+  await simulation.until('the others', () => first.raft![INTERNALS].state.appliedIndex > index, 10_000);
   late.start();
-  await simulation.until('the late node', () => (late.raft?.state.appliedIndex ?? 0) > index, 10_000);
+  await simulation.until(
+    'the late node',
+    () => (late.raft?.[INTERNALS].state.appliedIndex ?? 0) > index,
+    10_000,
+  );
 });
 
 t.test('a job may fail before the node knows that its value is lost', async (t) => {
   const cluster = await replayingFailure(1, 1);
   const node = cluster.nodes[0]!;
   const isSaved = (): boolean =>
-    (node.raft?.status().snapshotIndex ?? 0) >= (node.raft?.state.refusals.agreed[0]?.index ?? Infinity);
+    (node.raft?.status().snapshotIndex ?? 0) >=
+    (node.raft?.[INTERNALS].state.refusals.agreed[0]?.index ?? Infinity);
   await cluster.simulation.until('the snapshot of the take', isSaved, 10_000);
   await restart(cluster, Buffer.from('nowhere on the disk'));
   t.match(await cluster.one(cluster.client.queue('q').status()), { taken: 0, failed: 1 });

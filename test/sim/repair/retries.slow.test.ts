@@ -5,6 +5,7 @@ import { collection, defineMachine } from '../../../lib/index.ts';
 import { codeOf, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 import { loseLeaf } from '../support/lost-leaf.ts';
 import { rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 t.test('puts with `ifLock` need a lost page of the locks', async (t) => {
   const { afterDiscard, failures, rewinds } = (await loseLeaf('lock', 2, [3000, 5000]))!;
@@ -42,7 +43,7 @@ t.test('timers are tried ever more rarely', async (t) => {
   await cluster.saveAll();
   rot(cluster.leader, ({ owner }, { part }) => part.machine.name === 'map' && owner === 0, 20, 0x55, 20);
   await cluster.simulation.run(140_000);
-  t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 2);
+  t.equal(cluster.leader.raft![INTERNALS].state.refusals.recorded.commands.length, 2);
   await cluster.one(cluster.client.admin.discardLost());
-  t.strictSame(cluster.leader.raft!.state.timerPauses.list, []);
+  t.strictSame(cluster.leader.raft![INTERNALS].state.timerPauses.list, []);
 });

@@ -9,6 +9,7 @@ import { PageFetch } from '../../../lib/node/7-repair/data/pages/page-fetch.ts';
 import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, holdUp, VALUE } from '../support/left-behind.ts';
 import { isValueOf, rot } from '../support/rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 withoutRounds(t);
 
@@ -82,7 +83,7 @@ t.test('one that continues applying saves its state once', async (t) => {
   const turn = Reflect.get(PageFetch.prototype, 'turn');
   t.capture(PageFetch.prototype, 'turn', function (this: PageFetch, ...given: Parameters<typeof turn>) {
     turn.apply(this, given);
-    this.needsTransfer = this.lost().some(({ page }) => keeper.raft!.state.pager.bad.has(page));
+    this.needsTransfer = this.lost().some(({ page }) => keeper.raft![INTERNALS].state.pager.bad.has(page));
   });
   for (let i = 0; i < 300 && cluster.count('snapshots installed') === 0; i++)
     await cluster.one(cluster.client.counter('c').add(1));

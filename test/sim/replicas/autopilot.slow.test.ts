@@ -6,6 +6,7 @@ import { AutopilotRun, simulatedSlot } from './support/autopilot-run.ts';
 import { spokenVersions } from '../../../protocol/constants.ts';
 import { sampledSeeds } from '../../support/sampled-seeds.ts';
 import { SimulatedCluster, stacksOnly } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const [first = 1, last = first] = (process.env['AUTOPILOT_SEEDS'] ?? '1-5').split('-').map(Number);
 
@@ -34,7 +35,7 @@ t.test('a replica joins although the leader that added it was lost with that ent
   const fourth = simulation.add();
   while (leader.raft!.members().waiting.length === 0) await simulation.run(0.1);
   for (const { id } of simulation.nodes.slice(0, 3)) simulation.network.cut(leader.id, id);
-  await simulation.until('it has the entry', () => fourth.raft!.core.configIndex > 0, 1000);
+  await simulation.until('it has the entry', () => fourth.raft![INTERNALS].core.configIndex > 0, 1000);
   t.ok(leader.core.configIndex > leader.core.commitIndex, 'which is not committed');
   leader.crash(true);
   await simulation.until(

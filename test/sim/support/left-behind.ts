@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, type DamagedCluster, keyOf } from './damaged-cluster.ts';
 import { recordsOf, rot } from './rot.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 export const rotValue = (node: SimNode, n: number): number =>
   rot(node, ({ key, span }) => span !== null && Buffer.from(key).includes(keyOf(n)));
@@ -62,6 +63,6 @@ export async function loseValue(cluster: DamagedCluster, nodes: readonly SimNode
 export const caughtUp = ({ simulation }: DamagedCluster, node: SimNode): Promise<void> =>
   simulation.until(
     'the follower',
-    () => node.raft?.state.appliedIndex === (simulation.leader?.core.lastIndex ?? -1),
+    () => node.raft?.[INTERNALS].state.appliedIndex === (simulation.leader?.core.lastIndex ?? -1),
     60_000,
   );

@@ -5,6 +5,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { cacheBytesOf } from '../../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { SimulatedCluster, type SimulatedClusterOptions } from '../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const SEED = 500_000_001;
 assert.equal(cacheBytesOf(SEED), 0);
@@ -97,12 +98,12 @@ export class PagedCluster {
     const areEqual = (): boolean =>
       nodes.every(
         ({ raft }) =>
-          raft?.core.installing === false &&
-          raft.state.pager.bad.isEmpty &&
-          raft.state.appliedIndex === this.simulation.leader?.core.lastIndex,
+          raft?.[INTERNALS].core.installing === false &&
+          raft[INTERNALS].state.pager.bad.isEmpty &&
+          raft[INTERNALS].state.appliedIndex === this.simulation.leader?.core.lastIndex,
       );
     await this.simulation.until('all nodes to apply everything', areEqual, 60_000);
-    assert.equal(new Set(nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+    assert.equal(new Set(nodes.map(({ raft }) => raft![INTERNALS].state.hash())).size, 1);
     const isFree = ({ raft }: SimNode): boolean =>
       raft?.explain().findings.every(({ code }) => code !== 'ON_HOLD') ?? true;
     await this.simulation.until('the end of all holds', () => nodes.every(isFree), 5000);

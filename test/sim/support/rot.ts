@@ -9,13 +9,14 @@ import { snapshotsIn } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { type Store, storesOf } from '../../../lib/node/7-repair/data/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** Returns where the slabs whose place `isHit` begin on a node's disk. */
 export function recordsOf(
   { raft }: SimNode,
   isHit: (place: Place, store: Store) => boolean,
 ): [path: string, offset: number][] {
-  const { machine, pager } = raft!.state;
+  const { machine, pager } = raft![INTERNALS].state;
   const hits: [path: string, offset: number][] = [];
   for (const store of storesOf(machine)) {
     const { content, pool } = store;
@@ -75,7 +76,7 @@ export function rot(
 
 /** What a running node has read ahead, also for `rot`, may be a good copy. */
 export function forgetReadAhead({ raft }: SimNode): void {
-  const files = raft!.state.pager.files!;
+  const files = raft![INTERNALS].state.pager.files!;
   const readAhead = Object.assign(new ReadAhead(files.device), { reads: files.readAhead.reads });
   Object.assign(files, { readAhead });
 }

@@ -11,6 +11,7 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const HOUR_MS = 3_600_000;
 const ROUNDS = 5;
@@ -114,7 +115,7 @@ class TimeScenario {
     }
     // A leader that is still replaying its log could have neither the job nor the key yet.
     assert.ok(
-      (simulation.leader?.raft!.state.appliedIndex ?? 0) >= writtenIndex,
+      (simulation.leader?.raft![INTERNALS].state.appliedIndex ?? 0) >= writtenIndex,
       'no leader has applied the writes',
     );
     // The entry of a cron tick may be uncommitted right now (seed 14200066). What is due must have been applied before it.
@@ -175,7 +176,7 @@ class TimeScenario {
   /** Whether the leader has applied its whole log. A node that has just started is still applying old entries. */
   #isCurrent(): boolean {
     const { leader } = this.simulation;
-    return leader !== undefined && leader.raft!.state.appliedIndex === leader.core.lastIndex;
+    return leader !== undefined && leader.raft![INTERNALS].state.appliedIndex === leader.core.lastIndex;
   }
 
   #checkCron(): void {

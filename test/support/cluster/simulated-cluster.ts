@@ -11,6 +11,7 @@ import {
 } from '../../../lib/testing/cluster/simulation.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 /** The defaults are seed 1 and three nodes with all built-in data types. */
 export interface SimulatedClusterOptions extends Partial<SimulationOptions> {
@@ -129,7 +130,7 @@ export class SimulatedCluster extends Simulation {
 
   /** Resolves to whether all replicas reach the same state. */
   async agree(): Promise<boolean> {
-    const states = this.nodes.map(({ raft }) => raft!.state);
+    const states = this.nodes.map(({ raft }) => raft![INTERNALS].state);
     const isLevel = (): boolean =>
       states.every(({ appliedIndex }) => appliedIndex === states[0]!.appliedIndex);
     await this.until('the same index', isLevel, 10_000);

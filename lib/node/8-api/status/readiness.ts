@@ -117,12 +117,12 @@ export class Readiness {
   }
 }
 
-export const UNCONFIRMED: Unready = {
+const UNCONFIRMED: Unready = {
   code: 'NOT_READY',
   message: 'not caught up yet: the leader has not confirmed a read',
 };
 
-/** Returns the first failing condition that a status shows. A server also applies this to a program's own `Requests`. */
+/** Returns the first failing condition that a status shows. */
 export function unreadyByStatus(status: NodeStatus, leader: NodeId | null): Unready | null {
   const { diskFull, peers, quarantine, quarantineCode, role, whyNoLeader } = status;
   if (quarantineCode === 'NODE_REMOVED') return { code: quarantineCode, message: `${quarantine}` };

@@ -9,7 +9,7 @@ import { loggerOf } from '../../../util/logger.ts';
 import { chooseId, type Outlook, type OwnId } from '../auto-id/choose-id.ts';
 import { positionOf } from '../auto-id/next-step.ts';
 import type { NodeOptions, ReplicaSlot } from '../../0-base/options/node-options.ts';
-import { isInUse } from '../../start/bootstrap.ts';
+import { isInUse, startWithMachine } from '../../0-base/opened/machine-owner.ts';
 import { isPlaceholder, knowsAt } from './member-addresses.ts';
 import { noteOfCluster, refuseOtherCluster } from './other-cluster.ts';
 import { findPlacement } from './placement.ts';
@@ -45,6 +45,19 @@ export async function startReplica<Node extends Closable>(
   host: ReplicaHost = systemReplicaHost,
 ): Promise<Node> {
   const common = checkReplicaOptions(options);
+  const run = (): Promise<Node> => startInVolume(options, common, start, host);
+  // The caller answers for a machine that it has made itself.
+  return typeof options.machine === 'function'
+    ? startWithMachine(common.machine, options.logger, run)
+    : run();
+}
+
+async function startInVolume<Node extends Closable>(
+  options: ReplicaOptions,
+  common: CommonOptions,
+  start: (options: NodeOptions) => Promise<Node>,
+  host: ReplicaHost,
+): Promise<Node> {
   try {
     const volume = new Volume(host.openVolume(options.dataDir), host.own);
     const logger = loggerOf(options.logger, 0);
@@ -252,7 +265,8 @@ class ReplicaStart<Node extends Closable> {
     const unused = { clientAddress: undefined, joinSignal: undefined, onProgress: undefined };
     return new VolumeStandIns(volume, own.slot, (slot, slots) => {
       const common = { ...this.#common, ...unused, machine: machine() };
-      return new ReplicaStart(deps, common, this.#start, id).#standIn(slot, slots);
+      const standIn = new ReplicaStart(deps, common, this.#start, id);
+      return startWithMachine(common.machine, deps.logger, () => standIn.#standIn(slot, slots));
     });
   }
 

@@ -8,6 +8,7 @@ import { until } from '../../../support/until.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { replacing } from '../../../support/replacing.ts';
 import { MergedCaller } from './support/merged-caller.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const ALL = [1, 2, 3];
 const DATA: readonly number[] = [PeerKind.mergedQuestion, PeerKind.mergedChanges];
@@ -58,7 +59,7 @@ t.test(
     });
     const gone = await followerOf(cluster);
     await new MergedCaller(cluster.node(gone)).add('likes', 5);
-    isLeavingLeader = () => cluster.node(gone).core.role === 'leader';
+    isLeavingLeader = () => cluster.node(gone)[INTERNALS].core.role === 'leader';
     const leader = await remove(cluster, gone);
     t.equal(await new MergedCaller(leader).count('likes'), 5);
   },
@@ -69,7 +70,7 @@ t.test('a leader without merged data accepts none while it removes itself', asyn
   const leader = await cluster.leader();
   let answer: Promise<{ status: number }> | undefined;
   cluster.onFrame = () => {
-    if (leader.core.config.outgoing.length > 0)
+    if (leader[INTERNALS].core.config.outgoing.length > 0)
       answer ??= new MergedCaller(leader).write(MergedOp.add, 'likes', 1);
   };
   await remove(cluster, leader.id);

@@ -10,6 +10,7 @@ import { FULL_DISK_BYTES, setFree } from '../../../node/support/disk-faults.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { replacing } from '../../../support/replacing.ts';
 import { until } from '../../../support/until.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.jobs = 3;
 
@@ -217,7 +218,7 @@ t.test('a drop whose leader was lost before it recorded the answer is not repeat
       replacing(transport, { send: (...message) => isCutOff(id) || transport.send(...message) }),
   });
   const old = await cluster.leader();
-  const { core } = old;
+  const { core } = old[INTERNALS];
   const hasDropped = (): boolean =>
     core.config.decisions !== undefined && core.configIndex <= core.commitIndex;
   isCutOff = (id) => id === old.id && hasDropped();
@@ -228,7 +229,9 @@ t.test('a drop whose leader was lost before it recorded the answer is not repeat
     .catch(() => undefined);
   await until('the drop to be committed', hasDropped);
   const next = await until('another leader', () =>
-    cluster.nodes.find((node) => node !== old && node.core.role === 'leader' && node.core.termCommitted),
+    cluster.nodes.find(
+      (node) => node !== old && node[INTERNALS].core.role === 'leader' && node[INTERNALS].core.termCommitted,
+    ),
   );
   const likes = mergedOf(t, next).counter('likes');
   await likes.add(42);

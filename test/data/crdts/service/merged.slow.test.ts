@@ -10,6 +10,7 @@ import { until } from '../../../support/until.ts';
 import { type Answer, Caller } from '../../../node/support/caller.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { MergedCaller, untilAll } from './support/merged-caller.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.test('a change reaches all other nodes', async (t) => {
   const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
@@ -61,7 +62,7 @@ t.test('the data about earlier runs of nodes is removed', async (t) => {
   await cluster.startNode(1);
   await untilAll(cluster, 'likes', 1);
   await cluster.until('a decision', () =>
-    cluster.nodes.every((node) => (node.core.config.decisions ?? []).length > 0),
+    cluster.nodes.every((node) => (node[INTERNALS].core.config.decisions ?? []).length > 0),
   );
   await new MergedCaller(cluster.node(1)).add('likes', 1);
   await untilAll(cluster, 'likes', 2);
@@ -139,7 +140,7 @@ t.test('a decision about merged data does not make a change of the members fail'
   cluster.gate(4).stall();
   const members = [{ id: 4, peerAddress: cluster.peerAddress(4) }];
   const adding = leader.reconfigure({ voters: [1, 2, 3, 4], members });
-  const { core } = leader;
+  const { core } = leader[INTERNALS];
   await cluster.until(
     'a learner',
     () => core.config.learners.length > 0 && core.commitIndex >= core.configIndex,

@@ -5,6 +5,7 @@ import t from '../../../support/tap.ts';
 import { Client, type Job } from '../../../../lib/client.ts';
 import { workOf } from '../../../../lib/machine/lookups.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 type Handle = (job: Job) => Promise<void>;
 
@@ -24,7 +25,7 @@ async function failedWith(
         await client.queue(name).pushMany(values);
       }
     });
-    const { machine } = (await deployment.ready()).raft!.state;
+    const { machine } = (await deployment.ready()).raft![INTERNALS].state;
     const isEmpty = (): boolean =>
       [...workOf(machine, { timeMs: 0, waiters: [] })].every(
         ({ jobs }) => jobs.waiting + jobs.delayed + jobs.taken === 0,

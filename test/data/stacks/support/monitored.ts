@@ -2,6 +2,7 @@ import { describeStacks } from '../../../../lib/data/stacks/monitoring/describe-
 import type { StackMonitor } from '../../../../lib/data/stacks/monitoring/stack-monitor.ts';
 import type { RaftNode } from '../../../../lib/node/node.ts';
 import type { MetricSink } from '../../../../lib/operations/metric-sink.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 export const WORKER_ID = 'w-0123456789abcdef01234567';
 
@@ -34,8 +35,8 @@ export function figures(
   );
 }
 
-export function monitorOf(node: Pick<RaftNode, 'service'>): StackMonitor {
-  return node.service('stacks') as StackMonitor;
+export function monitorOf(node: RaftNode): StackMonitor {
+  return node[INTERNALS].service('stacks') as StackMonitor;
 }
 
 export function stackTroubles(node: Pick<RaftNode, 'explain'>): string[] {

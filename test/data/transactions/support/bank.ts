@@ -6,13 +6,14 @@ import {
   SimulatedCluster,
   type SimulatedClusterOptions,
 } from '../../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const ACCOUNTS = 100;
 export const TOTAL: number = 100 * ACCOUNTS;
 const keyOf = (n: number): string => `${n % ACCOUNTS}`.padStart(3, '0');
 
 export const viewsOf = ({ raft }: SimNode): ReadViews | undefined =>
-  (raft?.replica as ReplicatedState | undefined)?.views;
+  (raft?.[INTERNALS].replica as ReplicatedState | undefined)?.views;
 
 /** Accounts on three simulated nodes, a writer and a report. */
 export class Bank {

@@ -5,6 +5,7 @@ import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts
 import { RaftNode } from '../../../../lib/built-in/node.ts';
 import { type GivenLimits, startServer, type Server } from '../../../../lib/server.ts';
 import { testDir } from '../../../support/test-dir.ts';
+import { FakeNode } from '../../../server/support/fake-node.ts';
 
 type Loose = Record<string, unknown>;
 
@@ -12,7 +13,7 @@ const named = (fields: object): object => Object.assign(new StackMachine(), fiel
 const nodeOptions = { id: 1, cluster: ['127.0.0.1:1'], dataDir: 'none', machine: new StackMachine() };
 const startNode = (over: Loose): Promise<unknown> => RaftNode.start({ ...nodeOptions, ...over });
 const connect = (over: Loose): Promise<unknown> => Client.connect({ addresses: ['127.0.0.1:1'], ...over });
-const requests = { submit() {}, query() {}, detach() {}, status() {}, onLeader: () => () => undefined };
+const requests = new FakeNode();
 const serve = (over: Loose): Promise<Server> =>
   startServer({ node: requests, listen: { port: 0 }, ...over } as never);
 
@@ -75,7 +76,7 @@ const WRONG: [(over: Loose) => Promise<unknown>, Loose, RegExp][] = [
   [connect, { session: 1 }, /^session must be true or false/],
   [connect, { secret: 'x' }, /^unknown option: secret$/],
   [connect, { timeout: 1 }, /^unknown option: timeout \(did you mean timeoutMs\?\)$/],
-  [serve, { node: undefined }, /^node must be a node/],
+  [serve, { node: undefined }, /^node must be a RaftNode/],
   [serve, { listen: undefined }, /^listen must be an object/],
   [serve, { listen: {} }, /^listen\.port must be a whole number from 0 to 65535/],
   [serve, { port: 12380 }, /^unknown option: port \(did you mean listen\.port\?\)$/],

@@ -13,6 +13,7 @@ import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
 import { silent } from '../../../../lib/util/logger.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const ACTIVE = [engineFeature(9)];
 const OF_0_14 = [...supportedFeatures(builtInMachine()), QUORUMS, MERGED, engineFeature(8)];
@@ -54,7 +55,7 @@ t.test('an identity that was proposed and never committed binds nobody', async (
   cluster.isolate(first.id);
   void cluster.callAt(first, (raft) => raft.activateFeatures()).catch(() => undefined);
   await cluster.run(50);
-  const proposed = recordedIdentity(first.raft!.core.config.features!);
+  const proposed = recordedIdentity(first.raft![INTERNALS].core.config.features!);
   t.ok(proposed);
   t.equal(first.raft!.status().clusterIdentity, undefined);
   await cluster.run(2000);

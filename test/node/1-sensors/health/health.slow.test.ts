@@ -4,6 +4,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';
 import { Caller } from '../../support/caller.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.test('a leader with a blocked disk transfers leadership, and does not campaign again', async (t) => {
   const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
@@ -66,9 +67,9 @@ t.test('a leader with a slow disk keeps to its memory limit, even if others comm
   }
   t.ok(leader.saturated && pushed < 12, `${pushed} MiB`);
   // Who leads no more has taken nothing in that waits for its disk.
-  Object.defineProperty(leader.core, 'role', { configurable: true, value: 'follower' });
+  Object.defineProperty(leader[INTERNALS].core, 'role', { configurable: true, value: 'follower' });
   t.notOk(leader.saturated);
-  Reflect.deleteProperty(leader.core, 'role');
+  Reflect.deleteProperty(leader[INTERNALS].core, 'role');
   const room = new Promise<void>((resolve) => {
     leader.onRoom(resolve);
   });

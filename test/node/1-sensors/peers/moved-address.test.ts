@@ -6,6 +6,7 @@ import type { Logger } from '../../../../lib/util/logger.ts';
 import { until } from '../../../support/until.ts';
 import { freePorts } from '../../../support/free-ports.ts';
 import { testDir } from '../../../support/test-dir.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.test('a node that has moved but is started as before logs a warning', async (t) => {
   const [before, after] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string];
@@ -24,7 +25,7 @@ t.test('a node that has moved but is started as before logs a warning', async (t
       logger,
       ...(peerListen ? { peerListen } : {}),
     });
-    await until('it leads', () => node.core.termCommitted);
+    await until('it leads', () => node[INTERNALS].core.termCommitted);
     return node;
   };
   const moving = await start(after);

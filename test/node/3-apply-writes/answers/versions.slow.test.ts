@@ -8,6 +8,7 @@ import { clientAddressOf } from '../../../../lib/testing/cluster/sim-network.ts'
 import { simulateUpgrade, type UpgradeActor } from '../../../../lib/testing/simulate-upgrade.ts';
 import { type Shop, shop } from '../../../machine/defined/shop.ts';
 import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 /** Three simulated nodes, each with a machine that a test can replace. */
 async function cluster(make: (id: number) => StateMachine) {
@@ -96,7 +97,7 @@ t.test(
     for (const { id } of simulation.nodes) if (id !== follower.id) await restart(id, () => shop(2));
     await simulation.run(1000);
     t.equal(await outcome(calls.ask('cents', 'a')), null);
-    t.equal(new Set(simulation.nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+    t.equal(new Set(simulation.nodes.map(({ raft }) => raft![INTERNALS].state.hash())).size, 1);
   },
 );
 
@@ -207,7 +208,7 @@ for (const [form, make] of Object.entries(REFUSING))
       const { simulation, client, restart, outcome } = await cluster(machine(1, 'No.', 'duplicate'));
       for (const { id } of simulation.followers) await restart(id, machine(2, message, reason));
       const refusal = await outcome(client.send(['place']));
-      return [refusal, new Set(simulation.nodes.map(({ raft }) => raft!.state.answersHash)).size];
+      return [refusal, new Set(simulation.nodes.map(({ raft }) => raft![INTERNALS].state.answersHash)).size];
     };
     // The header of this str contains the byte of the separator.
     const message = 'x'.repeat(0x11f - '\x1fduplicate'.length);

@@ -6,6 +6,7 @@ import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../../protocol/client/client-codec.ts';
 import t from '../../../support/tap.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 class Rig {
   #nowMs = 0;
@@ -94,11 +95,11 @@ t.test('a burst yields to the event loop, and each client gets its answers in or
   await using one = Client.local(cluster.node(1), { timeoutMs: 60_000 });
   await using two = Client.local(cluster.node(2), { timeoutMs: 60_000 });
   for (let i = 0; i < 10; i++) for (const client of [one, two]) await client.send(['count', 'first']);
-  const framesBefore = (await cluster.settled()).state.frames;
+  const framesBefore = (await cluster.settled())[INTERNALS].state.frames;
   const expected = Array.from({ length: 101 }, (_, i) => i + 1);
   const burst = (client: Client, key: string): Promise<unknown[]> =>
     Promise.all(expected.map(() => client.send(['count', key])));
   t.strictSame(await Promise.all([burst(one, 'a'), burst(two, 'b')]), [expected, expected]);
   t.ok(mostInTurn <= 6, `${mostInTurn} commands in one turn`);
-  t.equal((await cluster.settled()).state.frames - framesBefore, 202, 'no command was retried');
+  t.equal((await cluster.settled())[INTERNALS].state.frames - framesBefore, 202, 'no command was retried');
 });

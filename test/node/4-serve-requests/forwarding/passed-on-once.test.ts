@@ -10,6 +10,7 @@ import { until } from '../../../support/until.ts';
 import { Caller } from '../../support/caller.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { replacing } from '../../../support/replacing.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const ELECTION_TIMEOUT_MS = 3000;
 const POPS = 4;
@@ -61,7 +62,7 @@ t.test('a forwarded run is answered completely although its leader is transferri
   for (const { id } of [next!, ...others]) ways.cut.add(`${origin!.id}>${id}`).add(`${id}>${origin!.id}`);
   const kept: (() => void)[] = [];
   ways.kept.set(`${next!.id}>${leader.id}`, kept);
-  await until('the next leader to be up to date', () => leader.core.transfer(next!.id) !== 0);
+  await until('the next leader to be up to date', () => leader[INTERNALS].core.transfer(next!.id) !== 0);
 
   let arrived = false;
   cluster.onFrame = (to, bytes, start) => {

@@ -11,6 +11,7 @@ import { Notes, NoteOp } from '../../../machine/combined/notes.ts';
 import { Caller, type Answer } from '../../support/caller.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { replacing } from '../../../support/replacing.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const withNotes = (): StateMachine =>
   combine({ name: 'stack', base: new StackMachine(), parts: [new Notes()] });
@@ -102,7 +103,7 @@ t.test('the first command for a new part activates it once all nodes support it'
   });
   cluster.machineOf = withNotes;
   await cluster.startNode(1);
-  await until('equal states', () => new Set(cluster.nodes.map((n) => n.state.hash())).size === 1);
+  await until('equal states', () => new Set(cluster.nodes.map((n) => n[INTERNALS].state.hash())).size === 1);
   t.end();
 });
 
@@ -120,7 +121,10 @@ t.test('due changes happen on all nodes without any command', async (t) => {
     await until('the note to go', async () => ((await local('a')) as unknown[])[0] === null);
     t.match(await local('b'), ['text', Number]);
   }
-  await until('equal states', () => new Set(nodes.map(({ state }) => state.hash())).size === 1);
+  await until(
+    'equal states',
+    () => new Set(nodes.map(({ [INTERNALS]: { state } }) => state.hash())).size === 1,
+  );
 });
 
 t.test('all features of a machine that does not assign them to commands are activated at once', async (t) => {
@@ -132,10 +136,10 @@ t.test('all features of a machine that does not assign them to commands are acti
   cluster.machineOf = () =>
     Object.assign(new StackMachine(), { features: ['counted'], featureOf: undefined });
   const node = await cluster.startNode(1);
-  await until('the activation', () => node.state.features.includes('counted'));
+  await until('the activation', () => node[INTERNALS].state.features.includes('counted'));
   t.strictSame(node.members().features, ['quorums', 'merged-data', 'engine-level:9', 'revisions', 'counted']);
   await command(cluster, StackOp.push, 's', 1);
-  t.equal(node.state.revision, 1);
+  t.equal(node[INTERNALS].state.revision, 1);
 });
 
 const ALL = [

@@ -16,6 +16,7 @@ import { ReadLevel, Status } from '../../../../protocol/constants.ts';
 import { Notes } from '../../../machine/combined/notes.ts';
 import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts';
 import { type Answer, Caller } from '../../support/caller.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 /** What the configuration of a built-in machine lists after the raise. These are the features of 0.13.0. */
 const BASELINE = [
@@ -122,7 +123,7 @@ t.test('requests wait for the entry that raises the levels, and keep their order
   const answers = cluster.nodes.map((node) =>
     [push('a'), push('b'), size, localSize].map(async (request): Promise<[Answer, boolean]> => [
       await send(cluster, node, request),
-      node.raft!.state.features.includes('level:4'),
+      node.raft![INTERNALS].state.features.includes('level:4'),
     ]),
   );
   await cluster.run(40);
@@ -157,7 +158,7 @@ t.test('a leader raises nothing while a connected member lacks a level, and says
     for (const request of [push('ash'), size])
       t.match(await answerOf(cluster, node, request), { status: Status.busy, value: { message } });
     t.notOk(await cluster.settle(cluster.callAt(node, (raft) => raft.isCaughtUp())));
-    t.match(node.raft!.whyNotReady().message, message);
+    t.match(node.raft![INTERNALS].whyNotReady().message, message);
   }
   const { admin } = cluster.clientAt(first.id);
   t.equal(await cluster.settle(admin.transferLeadershipTo(second.id)), second.id, 'admin requests run');

@@ -10,6 +10,7 @@ import { encodeIntroduction } from '../../../../protocol/peer/introduction.ts';
 import { pause } from '../../../support/until.ts';
 import { Caller } from '../../support/caller.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 /** Pushes one value after the other until stopped; whatever was acknowledged must be there. */
 function load(nodes: () => readonly RaftNode[]): { acknowledged: Set<number>; stop(): Promise<void> } {
@@ -155,7 +156,7 @@ t.test('a plan does not undo the change of another leader that was made after it
   const voters = [1, 2, 3, 4].filter((id) => id !== demoted);
   await cluster.node(other).reconfigure({ voters, learners: [demoted] });
   await cluster.node(other).transferLeadershipTo(planner.id);
-  await cluster.until('the planner leads again', () => planner.core.termCommitted);
+  await cluster.until('the planner leads again', () => planner[INTERNALS].core.termCommitted);
   for (const socket of asked) socket.end(introduction);
 
   await outcome;
@@ -242,12 +243,12 @@ t.test('a change that a dead leader has made in part is completed when it is req
   const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   const leader = await cluster.settled();
   const voters = [1, 2, 3].filter((id) => id !== leader.id);
-  await cluster.until('the term to begin', () => leader.core.termCommitted);
+  await cluster.until('the term to begin', () => leader[INTERNALS].core.termCommitted);
   // The joint configuration reaches the others, and is not committed.
   for (const id of voters) cluster.gate(id).stall();
   leader.reconfigure({ voters }).catch(() => undefined);
   await cluster.until('both to have the change', () =>
-    voters.every((id) => cluster.node(id).core.config.outgoing.length > 0),
+    voters.every((id) => cluster.node(id)[INTERNALS].core.config.outgoing.length > 0),
   );
   await cluster.stop(leader.id, { transfer: false });
   // Asked again the moment there is a leader, as a client does that was told of it.
@@ -256,7 +257,7 @@ t.test('a change that a dead leader has made in part is completed when it is req
     for (const id of voters) {
       const node = cluster.node(id);
       node.onLeader(() => {
-        if (asked || node.core.role !== 'leader') return;
+        if (asked || node[INTERNALS].core.role !== 'leader') return;
         asked = true;
         node.reconfigure({ voters }).then(resolve, reject);
       });
@@ -305,7 +306,7 @@ t.test('a learner that does not answer gets no vote', async (t) => {
   await leader.reconfigure({ voters: [1, 2, 3], learners: [4], members });
   await cluster.until(
     'it has caught up',
-    () => cluster.node(4).status().commitIndex === leader.core.commitIndex,
+    () => cluster.node(4).status().commitIndex === leader[INTERNALS].core.commitIndex,
   );
   await cluster.stop(4, { transfer: false });
   const promoted = leader.reconfigure({ voters: [1, 2, 3, 4] });
@@ -314,5 +315,5 @@ t.test('a learner that does not answer gets no vote', async (t) => {
     outcome: 'not_applied',
     message: /node 4 does not answer/,
   });
-  t.strictSame(leader.core.config.voters, [1, 2, 3]);
+  t.strictSame(leader[INTERNALS].core.config.voters, [1, 2, 3]);
 });

@@ -2,6 +2,7 @@
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/built-in/client.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const voters = [1, 2, 3, 4, 5];
 
@@ -93,7 +94,7 @@ t.test('a leader that was elected with too few voters for a write can reduce the
   await cluster.until('what it cannot do', () =>
     next.explain().findings.some((f) => f.code === 'READS_WAIT'),
   );
-  t.notOk(next.core.termCommitted);
+  t.notOk(next[INTERNALS].core.termCommitted);
   const client = Client.local(next, { timeoutMs: 10_000 });
   t.teardown(() => client.close());
   await t.rejects(next.reconfigure({ voters: voters.filter((id) => id !== follower) }, { timeoutMs: 100 }), {

@@ -16,6 +16,7 @@ import { until } from '../../../support/until.ts';
 import { Caller, type Answer } from '../../support/caller.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { replacing } from '../../../support/replacing.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 /** An operation that only the next version has. */
 const GREET = 15;
@@ -54,7 +55,7 @@ function command(cluster: NodeCluster, ...body: unknown[]): Promise<Answer> {
 
 /** Waits until all nodes have applied the same entries, and returns the different hashes of their answers. */
 async function hashes(cluster: NodeCluster): Promise<number[]> {
-  const states = cluster.nodes.map(({ state }) => state);
+  const states = cluster.nodes.map(({ [INTERNALS]: { state } }) => state);
   await until('all entries everywhere', () => new Set(states.map((one) => one.appliedIndex)).size === 1);
   return [...new Set(states.map(({ answersHash }) => answersHash))];
 }
@@ -85,7 +86,7 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
   t.match(await command(cluster, GREET, 's'), { status: Status.ok, value: /^hello/ });
   t.equal((await cluster.leader()).members().features.at(-1), RELEASE_2);
   for (const node of cluster.nodes) {
-    const { appliedIndex } = node.state;
+    const { appliedIndex } = node[INTERNALS].state;
     node.snapshot();
     await until('a snapshot', () => node.status().snapshotIndex >= appliedIndex);
   }

@@ -11,6 +11,7 @@ import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { pushValues } from '../../support/stack-values.ts';
 import { putBack } from '../../support/disk-faults.ts';
 import { replacing } from '../../../support/replacing.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const ELECTION_TIMEOUT_MS = 500;
 
@@ -19,7 +20,11 @@ async function leaderAfter(cluster: NodeCluster, pushes: number): Promise<RaftNo
   await pushValues(cluster, 0, pushes);
   const nodes = cluster.nodes;
   return until('all to follow one leader', () =>
-    nodes.find((one) => nodes.every(({ core }) => core.leader === one.id && core.term === one.core.term)),
+    nodes.find((one) =>
+      nodes.every(
+        ({ [INTERNALS]: { core } }) => core.leader === one.id && core.term === one[INTERNALS].core.term,
+      ),
+    ),
   );
 }
 
@@ -33,7 +38,7 @@ t.test('a node whose removal is not committed still votes for those who need its
       replacing(transport, {
         send: (peer, lane, parts) => {
           // The entry that ends the joint phase is on the disk of the leader alone.
-          const config = cluster.nodes.find((node) => node.id === id)?.core.config;
+          const config = cluster.nodes.find((node) => node.id === id)?.[INTERNALS].core.config;
           cut ||= id === removed && config!.outgoing.length === 0 && config!.voters.length === 1;
           return (cut && !healed) || transport.send(peer, lane, parts);
         },
@@ -45,13 +50,16 @@ t.test('a node whose removal is not committed still votes for those who need its
 
   const change = leader.reconfigure({ voters: [other.id] });
   await until('the network to fail', () => cut);
-  t.equal(other.core.config.outgoing.length, 2, 'the other needs both votes');
+  t.equal(other[INTERNALS].core.config.outgoing.length, 2, 'the other needs both votes');
   // Longer than a removed node is talked to.
   await pause(4 * ELECTION_TIMEOUT_MS);
   t.equal(leader.status().quarantine, null);
   healed = true;
 
-  await until('the other to lead', () => other.status().role === 'leader' && other.core.termCommitted);
+  await until(
+    'the other to lead',
+    () => other.status().role === 'leader' && other[INTERNALS].core.termCommitted,
+  );
   t.match(await change, { done: true, config: { voters: [other.id], retired: [removed] } });
   t.match(await new Caller(other).command(StackOp.push, 's', 1), { status: Status.ok });
   await until('the removed one to know', () => leader.status().quarantine !== null);
@@ -71,7 +79,7 @@ t.test('a removed voter still gets votes while its removal is uncommitted', asyn
       replacing(transport, {
         ackChannel: () => null,
         send: (to, lane, parts) => {
-          const config = cluster.nodes.find((node) => node.id === id)?.core.config;
+          const config = cluster.nodes.find((node) => node.id === id)?.[INTERNALS].core.config;
           cut ||= id === first && config!.outgoing.length === 0 && config!.voters.length === 3;
           const kind = peerFrameKind(parts[0]!, 0);
           const isLost =
@@ -91,21 +99,27 @@ t.test('a removed voter still gets votes while its removal is uncommitted', asyn
   const change = leader.reconfigure({ voters: ids.filter((id) => id !== removed) });
   await Promise.race([change, until('the joint phase to end', () => cut)]);
   const others = (): RaftNode[] => cluster.nodes.filter((node) => node !== leader);
-  await until('the next leader', () => cut && others().some(({ core }) => core.role === 'leader'));
-  const next = others().find(({ core }) => core.role === 'leader')!;
+  await until(
+    'the next leader',
+    () => cut && others().some(({ [INTERNALS]: { core } }) => core.role === 'leader'),
+  );
+  const next = others().find(({ [INTERNALS]: { core } }) => core.role === 'leader')!;
   const rest = others().filter((node) => node !== next);
   await until('its first entry to be everywhere', () =>
-    rest.every(({ core }) => core.durableIndex === next.core.lastIndex),
+    rest.every(({ [INTERNALS]: { core } }) => core.durableIndex === next[INTERNALS].core.lastIndex),
   );
   lagging = rest.find(({ id }) => id !== removed)!.id;
   void new Caller(next).command(StackOp.push, 's', 1).catch(() => undefined);
   const needed = cluster.node(removed);
-  await until('one entry more', () => needed.core.durableIndex > cluster.node(lagging).core.durableIndex);
+  await until(
+    'one entry more',
+    () => needed[INTERNALS].core.durableIndex > cluster.node(lagging)[INTERNALS].core.durableIndex,
+  );
   await cluster.stop(next.id);
   healed = true;
 
   await until('three of four to have a leader', () =>
-    cluster.nodes.some(({ core }) => core.role === 'leader' && core.termCommitted),
+    cluster.nodes.some(({ [INTERNALS]: { core } }) => core.role === 'leader' && core.termCommitted),
   );
 });
 
@@ -120,7 +134,7 @@ t.test('a node in quarantine tells no voter of a removal that may never have bee
     through: (id, transport) =>
       replacing(transport, {
         send: (to, lane, parts) => {
-          const config = cluster.nodes.find((node) => node.id === id)?.core.config;
+          const config = cluster.nodes.find((node) => node.id === id)?.[INTERNALS].core.config;
           cut ||= id === first && config!.outgoing.length === 0 && config!.voters.length === 5;
           return (cut && id === first && to !== witness) || transport.send(to, lane, parts);
         },
@@ -155,5 +169,5 @@ t.test('a node in quarantine tells no voter of a removal that may never have bee
   await cluster.startNode(witness);
   t.ok(cluster.node(witness).status().quarantine, 'it has lost what it may have acknowledged');
   await Promise.all(ids.filter((id) => id !== lost && id !== witness).map((id) => cluster.startNode(id)));
-  await until('a leader', () => cluster.nodes.some(({ core }) => core.termCommitted));
+  await until('a leader', () => cluster.nodes.some(({ [INTERNALS]: { core } }) => core.termCommitted));
 });

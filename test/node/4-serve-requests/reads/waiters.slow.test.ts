@@ -11,6 +11,7 @@ import { until } from '../../../support/until.ts';
 import { Caller } from '../../support/caller.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { slowClock } from '../../support/slow-clock.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 /** So long a time that no leader is replaced because this process gets little of a core. */
 const CALM = { electionTimeoutMs: 600_000 };
@@ -177,7 +178,7 @@ t.test('waiting clients do not keep an idle cluster awake', async (t) => {
   await client.stack('jobs').create();
   const taken = client.stack('jobs').pop(WAIT);
   const leader = await until('a silent leader, at which the client waits', () =>
-    cluster.nodes.find((node) => node.core.quiescent && node.metrics().takers === 1),
+    cluster.nodes.find((node) => node[INTERNALS].core.quiescent && node.metrics().takers === 1),
   );
   t.equal(leader.metrics().saturated, false);
   await client.stack('jobs').push(1);

@@ -15,6 +15,7 @@ import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { hearReports } from '../../support/hear-reports.ts';
 import { Pretended, Unpaged } from '../../support/pretended-memory.ts';
 import { testDir } from '../../../support/test-dir.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const MIB = 1 << 20;
 const FULL = { code: 'MEMORY_FULL', outcome: 'not_applied' };
@@ -115,9 +116,9 @@ t.test('sessions that their clients have left behind are closed when memory is s
   const frames = new ByteWriter(1024);
   for (let i = 0; i < 1000; i++) encodeOpenSession(frames, i);
   node.submit(frames.buffer, 0, frames.position, { out: new ByteWriter(1024), flush: () => undefined });
-  await until('the sessions', () => node.state.sessionCount === 1001);
+  await until('the sessions', () => node[INTERNALS].state.sessionCount === 1001);
   ram.imposedFill = 0.9;
-  await until('most of them to be closed', () => node.state.sessionCount < 200);
+  await until('most of them to be closed', () => node[INTERNALS].state.sessionCount < 200);
   t.equal(await client.stack('s').push(2), 2);
 });
 

@@ -21,6 +21,7 @@ import { startOneNode } from '../../../support/cluster/one-node.ts';
 import { intercepted } from '../../../data/stacks/support/workers.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
 import { setFree } from '../../support/disk-faults.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const KINDS = {
   memory: { code: 'MEMORY_FULL', message: /^the memory of this node is full, .*more memory$/ },
@@ -194,7 +195,7 @@ t.test("all commands of a stack's worker pass the narrow margin of a disk, unlik
   const usesOf = new Set<SpaceUse | null>();
   const useOf = (command: unknown[]): SpaceUse | null => {
     const bytes = encodeValue(command);
-    return spaceUseOf(node.state.machine, bytes, 0, bytes.length);
+    return spaceUseOf(node[INTERNALS].state.machine, bytes, 0, bytes.length);
   };
   const stack = intercepted(client, 's', (command, send) => (usesOf.add(useOf(command)), send()));
   const stopping = new AbortController();

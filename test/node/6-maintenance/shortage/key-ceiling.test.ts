@@ -3,12 +3,13 @@ import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/index.ts';
 import { SpaceGuard } from '../../../../lib/node/1-sensors/disk-space/space-guard.ts';
 import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.test('a full disk stops the growth of young keys, and keeps those that it has', async (t) => {
   const cluster = await NodeCluster.start(t, 1);
   const node = await cluster.leader();
   await node.ready();
-  const { state } = node;
+  const { state } = node[INTERNALS];
   Object.assign(state.limits, { maxKeys: 10 });
   await using client = Client.local(node);
   await client.stack('s').pushMany(Array.from({ length: 6000 }, (_, n) => 5999 - n));

@@ -13,6 +13,7 @@ import { NodeCluster } from '../../../support/cluster/node-cluster.ts';
 import { pushValues } from '../../support/stack-values.ts';
 import { replacing } from '../../../support/replacing.ts';
 import { startOneNode } from '../../../support/cluster/one-node.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 function ask(caller: Caller, request: object): Promise<Answer> {
   return caller.send((out, id) => encodeAdminRequest(out, id, request));
@@ -101,7 +102,7 @@ t.test('a change that waits for another one starts from the result of that', asy
   held = [];
   const stop = new AbortController();
   const demotion = leader.reconfigure({ voters, learners }, { force: true, signal: stop.signal });
-  await until('the joint configuration', () => leader.core.config.outgoing.length > 0);
+  await until('the joint configuration', () => leader[INTERNALS].core.config.outgoing.length > 0);
   stop.abort();
   await t.rejects(demotion, { code: 'ABORTED', outcome: 'unknown' });
 
@@ -110,21 +111,21 @@ t.test('a change that waits for another one starts from the result of that', asy
   held = null;
   for (const send of frames) send();
   t.match(await removal, { status: Status.ok, value: { changed: false } });
-  t.strictSame(leader.core.config.learners, learners, 'the learner is still a member');
+  t.strictSame(leader[INTERNALS].core.config.learners, learners, 'the learner is still a member');
 });
 
 t.test('a call whose signal has aborted already changes nothing', async (t) => {
   const cluster = await NodeCluster.start(t, 3, { electionTimeoutMs: 600_000 });
   await pushValues(cluster, 0, 1);
   const leader = await cluster.leader();
-  const { configIndex, term } = leader.core;
+  const { configIndex, term } = leader[INTERNALS].core;
   const signal = AbortSignal.abort();
   const nothing = { code: 'ABORTED', outcome: 'not_applied' };
   await t.rejects(leader.reconfigure({ voters: [leader.id] }, { force: true, signal }), nothing);
   await t.rejects(leader.activateFeatures({ signal }), nothing);
   await t.rejects(leader.transferLeadershipTo(0, { signal }), nothing);
   await pushValues(cluster, 1, 2);
-  t.match(leader.core, { configIndex, term, role: 'leader' });
+  t.match(leader[INTERNALS].core, { configIndex, term, role: 'leader' });
 });
 
 t.test('a follower that has stopped passes no request on, because it would miss the answer', async (t) => {

@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.test('members can be added, promoted, removed and listed through any node', async (t) => {
   const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
@@ -65,7 +66,9 @@ t.test('a change that was made in part is not reported as not applied', async (t
   await cluster.until('it is a learner', () => {
     const { config, commitIndex } = leader.status();
     return (
-      config.learners.includes(4) && config.outgoing.length === 0 && leader.core.configIndex <= commitIndex
+      config.learners.includes(4) &&
+      config.outgoing.length === 0 &&
+      leader[INTERNALS].core.configIndex <= commitIndex
     );
   });
   await leader.transferLeadershipTo(next.id);
@@ -137,7 +140,10 @@ t.test('a failed transfer has an unknown outcome, because the target may still t
   const leader = await cluster.settled();
   await cluster.meet();
   const target = cluster.nodes.find((n) => n.id !== leader.id)!;
-  await cluster.until('the target has everything', () => target.core.durableIndex === leader.core.lastIndex);
+  await cluster.until(
+    'the target has everything',
+    () => target[INTERNALS].core.durableIndex === leader[INTERNALS].core.lastIndex,
+  );
   cluster.gate(target.id).stall();
   await t.rejects(leader.transferLeadershipTo(target.id), { code: 'TIMEOUT', outcome: 'unknown' });
 });

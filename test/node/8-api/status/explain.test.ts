@@ -2,6 +2,7 @@
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/built-in/client.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../../support/cluster/node-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 t.test('explain describes the problems of a cluster', async (t) => {
   const cluster = await NodeCluster.start(t, 3, { ...FAST_ELECTIONS, spares: 1 });
@@ -36,11 +37,11 @@ t.test('explain shows which of two sets of voters has no majority during a chang
   const cluster = await NodeCluster.start(t, 3, FAST_ELECTIONS);
   const leader = await cluster.settled();
   const [left, gone] = [1, 2, 3].filter((id) => id !== leader.id) as [number, number];
-  await cluster.until('the term to begin', () => leader.core.termCommitted);
+  await cluster.until('the term to begin', () => leader[INTERNALS].core.termCommitted);
   for (const id of [left, gone]) cluster.gate(id).stall();
   leader.reconfigure({ voters: [left] }, { force: true }).catch(() => undefined);
   const node = cluster.node(left);
-  await cluster.until('the change to arrive', () => node.core.config.outgoing.length > 0);
+  await cluster.until('the change to arrive', () => node[INTERNALS].core.config.outgoing.length > 0);
   cluster.gate(left).resume();
   await Promise.all([cluster.stop(leader.id, { transfer: false }), cluster.stop(gone, { transfer: false })]);
   await cluster.until('the others to be missed', () => node.status().leader === null);
@@ -60,6 +61,6 @@ t.test('after a restart, an old change does not count as one in progress', async
   await leader.reconfigure({ voters: [1, 2, 3], learners: [4], members });
   for (const { id } of cluster.nodes) await cluster.stop(id, { transfer: false });
   const node = await cluster.startNode(leader.id);
-  t.ok(node.core.configIndex > node.core.commitIndex, 'it cannot know yet');
+  t.ok(node[INTERNALS].core.configIndex > node[INTERNALS].core.commitIndex, 'it cannot know yet');
   t.notOk(node.explain().findings.some(({ code }) => code === 'CHANGING'));
 });

@@ -17,6 +17,7 @@ import { MemoryStore, stateAt } from '../../../backup/support/memory-store.ts';
 import { crashAndRot } from '../../../sim/support/damaged-cluster.ts';
 import { PagedCluster, valueOf } from '../../../sim/support/paged-cluster.ts';
 import { rot } from '../../../sim/support/rot.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 /** Starts a cluster whose stack "bad" has four values, which are in the backup, and then rot on all nodes. */
 async function rotten(nodes: number, keepMs: number, features?: readonly string[]) {
@@ -65,14 +66,14 @@ for (const nodes of [1, 3])
       const { answersHash, machine, revision, timeMs } = await stateAt(
         await findRestorePoint(store.repository(), { index }),
       );
-      t.equal(answersHash, cluster.leader.raft!.state.answersHash);
+      t.equal(answersHash, cluster.leader.raft![INTERNALS].state.answersHash);
       const [query, out] = [encoded(Stacks.size, { name: 'bad' }), new ByteWriter()];
       askMachine(machine, query, 0, query.length, out, { index, revision, timeMs });
       t.equal(decodeValue(out.take()), 4);
 
       await cluster.done([client.stack('bad').drop()]);
       const point = await findRestorePoint(store.repository(), { index: await shipped() });
-      t.equal((await stateAt(point)).hash(), cluster.leader.raft!.state.hash());
+      t.equal((await stateAt(point)).hash(), cluster.leader.raft![INTERNALS].state.hash());
     },
   );
 
@@ -82,7 +83,7 @@ for (const restarts of [false, true])
       feature.startsWith(engineFeature(2).slice(0, -1)) ? engineFeature(REFUSALS_LEVEL - 1) : feature,
     );
     const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000, features);
-    t.equal(cluster.leader.raft!.state.engineLevel, REFUSALS_LEVEL - 1);
+    t.equal(cluster.leader.raft![INTERNALS].state.engineLevel, REFUSALS_LEVEL - 1);
     store.before = () => Promise.reject(new Error('it answers 503'));
     await cluster.done([client.stack('good').push(8)]);
     await simulation.run(500);
@@ -93,7 +94,8 @@ for (const restarts of [false, true])
     await cluster.done([client.stack('good').push(9)]);
     const point = await findRestorePoint(store.repository(), { index: await shipped() });
     t.equal(point.history.generation, restarts ? 2 : 1, 'entries whose refusals are unknown are not shipped');
-    if (!restarts) t.equal((await stateAt(point)).answersHash, cluster.leader.raft!.state.answersHash);
+    if (!restarts)
+      t.equal((await stateAt(point)).answersHash, cluster.leader.raft![INTERNALS].state.answersHash);
   });
 
 await t.test('a shipped take of a job whose value is lost in a crash', async (t) => {
@@ -108,7 +110,7 @@ await t.test('a shipped take of a job whose value is lost in a crash', async (t)
   await cluster.done([client.stack('good').push(9)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
   t.equal(point.history.generation, 1);
-  t.equal((await stateAt(point)).revision, cluster.leader.raft!.state.revision);
+  t.equal((await stateAt(point)).revision, cluster.leader.raft![INTERNALS].state.revision);
 
   cluster.leader.crash(true);
   await cluster.done([client.stack('good').push(10)]);
@@ -134,7 +136,7 @@ await t.test('a shipped command that version 0.3.0 has undone ends the history',
   crashAndRot(cluster.leader, lost);
   await cluster.done([client.stack('good').push(9)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
-  t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 2);
+  t.equal(cluster.leader.raft![INTERNALS].state.refusals.recorded.commands.length, 2);
   t.equal(point.history.generation, 2);
 });
 
@@ -146,7 +148,7 @@ await t.test('a restore does not run the timers that the cluster could not', asy
   await simulation.run(4000);
   await cluster.done([client.stack('good').push(1)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
-  const [{ refusals, revision }, own] = [await stateAt(point), cluster.leader.raft!.state];
+  const [{ refusals, revision }, own] = [await stateAt(point), cluster.leader.raft![INTERNALS].state];
   t.ok(refusals.recorded.commands.length > 0);
   t.strictSame([refusals.recorded, revision], [own.refusals.recorded, own.revision]);
 });
@@ -170,7 +172,7 @@ await t.test('the last whole base outlasts those with gaps, and a restore begins
   const index = await shipped();
   const point = await findRestorePoint(repository, {});
   t.match(point, { gaps: 0, end: { index } });
-  t.equal((await stateAt(point)).answersHash, cluster.leader.raft!.state.answersHash);
+  t.equal((await stateAt(point)).answersHash, cluster.leader.raft![INTERNALS].state.answersHash);
   t.ok((await findRestorePoint(repository, { acceptsGaps: true })).gaps > 0);
 
   const holed = new MemoryStore(new Map(store.objects));

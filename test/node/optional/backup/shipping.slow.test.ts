@@ -10,6 +10,7 @@ import { LOOK_MS, OLDEST_BASE_MS, REST_MS } from '../../../../lib/node/optional/
 import { pick } from '../../../../lib/testing/scenario.ts';
 import { KEY, MemoryStore, stateAt } from '../../../backup/support/memory-store.ts';
 import { ShippingCluster } from '../../../backup/support/shipping-cluster.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env['SEEDS'] ?? '1').split('-').map(Number);
 const FAULTS = ['kill', 'freeze', 'outage', 'kill all', 'resign', 'kill'];
@@ -351,7 +352,7 @@ await t.test('a node with little memory leaves room for its uploads, and keeps t
   await cluster.shipped();
   const node = cluster.simulation.leader!;
   node.crash(true);
-  node.memory.limit(256 << 20, () => node.raft?.state);
+  node.memory.limit(256 << 20, () => node.raft?.[INTERNALS].state);
   node.start();
   await cluster.shipped();
   cluster.isStoreDown = true;
@@ -359,7 +360,7 @@ await t.test('a node with little memory leaves room for its uploads, and keeps t
     await cluster.finish(cluster.client.map('m').put('k', new Uint8Array(1 << 19)));
   cluster.isStoreDown = false;
   await cluster.shipped();
-  t.equal(node.raft!.state.pager.budgetBytes, MIN_CACHE_BYTES);
+  t.equal(node.raft![INTERNALS].state.pager.budgetBytes, MIN_CACHE_BYTES);
   const repository = cluster.store.repository();
   const pieces = await Pieces.all(repository, (await listExtents(repository))[0]!.history);
   t.ok(pieces.length >= 3);

@@ -11,6 +11,7 @@ import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
 import { partition, partitionKinds } from '../../../../lib/testing/faults.ts';
 import { pick } from '../../../../lib/testing/scenario.ts';
 import { spokenVersions } from '../../../../protocol/constants.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const REPLACE_AFTER_MS = 300;
 const STEPS = 40;
@@ -201,7 +202,7 @@ export class AutopilotRun {
 
   #watch(): void {
     for (const node of this.#simulation.nodes) {
-      const core = node.raft?.core;
+      const core = node.raft?.[INTERNALS].core;
       if (core === undefined) continue;
       const { config, configIndex: index, commitIndex } = core;
       this.#configs.set(node.id, config);

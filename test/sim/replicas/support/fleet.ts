@@ -5,6 +5,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import { type Answer, Caller } from '../../../node/support/caller.ts';
 import type { Platform, Site } from './platforms.ts';
 import { SimProcess } from './sim-process.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 const LIMIT_MS = 25_000;
 
@@ -33,11 +34,11 @@ export class Fleet {
   }
 
   get leader(): SimProcess | undefined {
-    return this.processes.find(({ isAlive, node }) => isAlive && node?.core.role === 'leader');
+    return this.processes.find(({ isAlive, node }) => isAlive && node?.[INTERNALS].core.role === 'leader');
   }
 
   get config(): Config {
-    return this.leader!.node!.core.config;
+    return this.leader!.node![INTERNALS].core.config;
   }
 
   /** Starts a process for a replica. One that it has already keeps running, but is no longer supervised. */
@@ -62,7 +63,7 @@ export class Fleet {
     const isDuringElection = random.next() < 0.5;
     for (const one of processes) {
       const { node } = one;
-      const isLeader = node?.core.role === 'leader';
+      const isLeader = node?.[INTERNALS].core.role === 'leader';
       if (isDuringElection && !isLeader) node?.onLeader((leader) => leader === null && one.terminate());
       const delayMs = isDuringElection && !isLeader ? 50 : random.between(0, 8);
       events.after(delayMs, () => one.terminate(isDuringElection));
@@ -74,7 +75,7 @@ export class Fleet {
     return this.simulation.until(what, isDone, LIMIT_MS).catch((cause: unknown) => {
       const states = [...this.replicas].map(([replica, { failure, node }]) => {
         if (node === null || failure !== null) return `${replica}: ${failure?.message ?? 'starting'}`;
-        const { voters, outgoing } = node.core.config;
+        const { voters, outgoing } = node[INTERNALS].core.config;
         return `${replica}: node ${node.id}, voters ${voters.join()} ${outgoing.join()}`;
       });
       throw new Error(`${(cause as Error).message} (${states.join('; ')})`, { cause });
@@ -101,7 +102,8 @@ export class Fleet {
     if (leader === undefined || leader.node!.members().changing) return false;
     if (
       !processes.every(
-        ({ isAlive, isReady, node }) => isAlive && isReady && node!.core.leader === leader.node!.id,
+        ({ isAlive, isReady, node }) =>
+          isAlive && isReady && node![INTERNALS].core.leader === leader.node!.id,
       )
     )
       return false;

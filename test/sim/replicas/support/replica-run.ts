@@ -8,6 +8,7 @@ import { Fleet } from './fleet.ts';
 import { PLATFORMS, Site } from './platforms.ts';
 import { SimHosts } from './sim-hosts.ts';
 import type { SimProcess } from './sim-process.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 interface FleetEvent {
   /** Whether it can happen now, and leaves a majority's data. Default: always. */
@@ -89,7 +90,7 @@ export const EVENTS: Readonly<Record<string, FleetEvent>> = {
       if (random.next() < 0.5) {
         await fleet.simulation.until(
           'a single voter',
-          () => last.node!.core.config.voters.length === 1,
+          () => last.node![INTERNALS].core.config.voters.length === 1,
           25_000,
         );
         await fleet.check();
