@@ -5,7 +5,9 @@ import type { ChannelInternals } from '../../../lib/node/8-api/requests/internal
 import { NodeCloseHooks } from '../../../lib/util/close-hooks.ts';
 
 /** The internals of a node without services, which announces no levels and no machine. */
-export function fakeInternals(replica = new ReplicatedState(new StackMachine())): ChannelInternals {
+export function fakeInternals(
+  replica: ReplicatedState = new ReplicatedState(new StackMachine()),
+): ChannelInternals {
   return {
     levels: {},
     holdings: { name: undefined },

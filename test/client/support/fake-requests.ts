@@ -29,7 +29,8 @@ export class FakeRequests implements LocalNode {
   readonly clusterId = 'local';
   readonly maxFrameBytes: number = 1 << 20;
   readonly failure = null;
-  readonly [INTERNALS] = fakeInternals();
+  /** @internal */
+  readonly [INTERNALS]: LocalNode[typeof INTERNALS] = fakeInternals();
   saturated = false;
   leader: LeaderInfo | null = { id: 1, address: '' };
   readonly sinks: Set<Sink> = new Set();

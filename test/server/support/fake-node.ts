@@ -46,7 +46,7 @@ export class FakeNode implements Requests {
   maxFrameBytes: number = Limits.maxFrameBytes;
   leader: LeaderInfo | null = { id: 1, address: '127.0.0.1:1' };
   readonly failure = null;
-  readonly keeps = [];
+  readonly keeps: string[] = [];
   quarantine: string | null = null;
   quarantineCode: ErrorCode = 'LOG_DAMAGED';
   diskFull = false;
@@ -62,6 +62,7 @@ export class FakeNode implements Requests {
   refused = 0;
   detached = 0;
   readonly state: ReplicatedState = new ReplicatedState(new StackMachine());
+  /** @internal */
   readonly [INTERNALS]: ServerInternals = {
     ...fakeInternals(this.state),
     holdings: this.state.machine,
