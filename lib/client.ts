@@ -26,7 +26,6 @@ export type {
 export {
   type DeleteOptions,
   type MapListOptions,
-  type MapOptions,
   type PutOptions,
   ReplicatedMap,
 } from './data/maps/client/replicated-map.ts';

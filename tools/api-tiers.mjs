@@ -6,7 +6,7 @@ export const RECOMMENDED = `
   SnapshotOptions SnapshotResult TransferOptions LeaderTask LeaderTaskContext LeaderTaskOptions WaitKey LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
-  MapOptions createDashboard Dashboard DashboardOptions KeyvCordwood SessionStore SessionStoreOptions RateLimitStore
+  createDashboard Dashboard DashboardOptions KeyvCordwood SessionStore SessionStoreOptions RateLimitStore
   RateLimitStoreOptions RateLimiterCordwood createAdapter SocketAdapterOptions
   Transaction TransactionOptions ChangeConditions TransactionListOptions TransactionPutOptions
   MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction

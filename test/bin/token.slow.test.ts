@@ -135,7 +135,6 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   const only = [{ role: 'worker', prefix: 'mail/' }, { role: 'cache', name: 'users' }, { role: 'cron' }];
   t.hasStrict(entry('mailer'), { rights: ['read', 'write'], only });
   await token('new', 'careful', '--rights', 'write', '--no-namespace-drop');
-  t.match(await token('new', 'other', '--strict'), { code: 0 }, 'the option is accepted');
   t.hasStrict(entry('careful'), { mayDropNamespaces: false });
   for (const role of ['worker:', 'worker:*', 'wroker', 'worker:mail,producer:sms'])
     t.match(await token('new', 'x', '--role', role), { code: 2 });

@@ -112,6 +112,7 @@ t.test('connecting', async (t) => {
         maxFrameBytes,
         maxWindow,
         ordered: true,
+        release: '0.14.0',
       });
       return out.take();
     };
@@ -161,7 +162,6 @@ t.test('connecting', async (t) => {
       code: 'BAD_COMMAND',
       outcome: 'not_applied',
     });
-    t.throws(() => client.list(), { code: 'BAD_OPTION', message: /write client\.stacks\(prefix\)/ });
   });
 
   t.test('invalid options and bodies fail only their own call', async (t) => {

@@ -153,6 +153,7 @@ t.test('random bytes cause no error outside the connection', async (t) => {
     maxFrameBytes: 1000,
     maxWindow: 100,
     ordered: true,
+    release: '0.14.0',
   });
   const good = welcome.take();
   await fc.assert(

@@ -7,7 +7,7 @@ import type { Requests } from '../../lib/node/8-api/requests/requests.ts';
 import { Scope } from '../../lib/operations/scope.ts';
 import { nodeWithin } from '../../lib/operations/namespace-view.ts';
 import { Deployment } from '../sim/pairs/deployment.ts';
-import { BEFORE_LEVELS, RELEASE_0_13, RELEASE_0_2 } from '../sim/pairs/releases.ts';
+import { BEFORE_LEVELS, RELEASE_0_14, RELEASE_0_2 } from '../sim/pairs/releases.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import { replacing } from '../support/replacing.ts';
 import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
@@ -40,7 +40,7 @@ t.test('the names of features become levels', async (t) => {
 });
 
 t.test('every kind of client is told the levels, and hears of an activation', async (t) => {
-  const deployment = new Deployment({ seed: 1, features: RELEASE_0_13.features });
+  const deployment = new Deployment({ seed: 1, features: RELEASE_0_14.features });
   await deployment.run(async () => {
     await deployment.ready();
     await deployment.upgradeNodes();
@@ -57,10 +57,10 @@ t.test('every kind of client is told the levels, and hears of an activation', as
     const all = [...remote, ...local].map(({ partCalls }) => partCalls);
     await deployment.until('levels', () => all.every(({ level }) => level('engine') > 0));
     for (const { level, whenLevelsKnown } of all)
-      t.strictSame([level('map'), level('engine'), whenLevelsKnown()], [6, 7, null]);
+      t.strictSame([level('queue'), level('engine'), whenLevelsKnown()], [6, 8, null]);
     await deployment.administer(({ admin }) => admin.activateFeatures());
     await deployment.until('news', () => all.every(({ level }) => level('engine') === ENGINE_LEVEL));
-    for (const { level } of all) t.equal(level('map'), newest['map']);
+    for (const { level } of all) t.equal(level('queue'), newest['queue']);
   });
 });
 

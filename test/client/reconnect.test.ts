@@ -138,6 +138,7 @@ t.test('an answer that is too large is skipped completely, whatever its pieces',
     maxFrameBytes: 1000,
     maxWindow: 10,
     ordered: true,
+    release: '0.14.0',
   });
   const headerEnd = out.position + 12;
   encodeResponse(out, 1, 0, new Uint8Array(2000));

@@ -9,9 +9,6 @@ import type { Topic } from '../../data/web/topic.ts';
 import { retry } from '../../client/retry.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 
-/** The value with which a server lists itself, and the flag of its roll calls. Without them, servers of 0.13.0 use only the log. */
-const READS_DIRECT = true;
-
 /** JSON, in which each binary value is `mark` and its position in `binaries`. */
 interface Packed {
   readonly json: string;
@@ -21,7 +18,7 @@ interface Packed {
 
 type Note = { readonly from: string; readonly to?: string | undefined } & (
   | ({ readonly kind: 'message'; readonly isSecret?: true | undefined } & Packed)
-  | { readonly kind: 'call' | 'here'; readonly round: number; readonly readsDirect?: true }
+  | { readonly kind: 'call' | 'here'; readonly round: number }
 );
 
 /** How long closing the client waits for the last messages, and for the removal from the list, which needs a majority. */
@@ -44,7 +41,7 @@ export class ServerGroup {
   readonly #topic: Topic<Note>;
   /** The same topic, for messages that must not reach a disk. */
   readonly #direct: Topic<Note>;
-  readonly #members: ReplicatedMap<typeof READS_DIRECT>;
+  readonly #members: ReplicatedMap<true>;
   readonly #options: GroupOptions;
   readonly #left = new AbortController();
   readonly #joined: Promise<unknown>;
@@ -103,7 +100,7 @@ export class ServerGroup {
 
   #list(): Promise<number> {
     const { signal } = this.#left;
-    return retry(systemRuntime, signal, () => this.#members.put(this.#options.id, READS_DIRECT, { signal }));
+    return retry(systemRuntime, signal, () => this.#members.put(this.#options.id, true, { signal }));
   }
 
   async #stayListed(revision: number): Promise<never> {
@@ -171,7 +168,7 @@ export class ServerGroup {
         heard.add(from);
         if (silent.delete(from) && silent.size === 0) resolve();
       });
-      this.#topic.publish({ kind: 'call', from: id, round, readsDirect: READS_DIRECT }).then(() => {
+      this.#topic.publish({ kind: 'call', from: id, round }).then(() => {
         cancel = systemRuntime.timer(silenceMs, resolve, true);
       }, reject);
     }).finally(() => {

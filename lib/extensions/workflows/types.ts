@@ -6,8 +6,6 @@ export type AnyEvents = Record<string, unknown>;
 
 /** Options of `client.workflow`. */
 export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEvents> {
-  /** Has no effect: every workflow holds a run whose code has a bug or an undeclared change. */
-  readonly strict?: 'declared' | undefined;
   /** Lets a cancelled run finish its running steps, and then call the functions that it has given to `run.onCancel`. Default false. */
   readonly undoOnCancel?: boolean | undefined;
   /** Checks the input of each run: when this handle starts it, or else when its worker first takes it. */

@@ -32,11 +32,9 @@ export interface PartDefinition<
    */
   readonly op: number;
   /**
-   * Commands that a later version of the part has added, under a name for that addition: `{ refunds: ['refund'] }`. The
-   * cluster refuses them with `UNSUPPORTED` until all nodes have them. After their first use, it refuses nodes without
-   * them. A feature must stay in all later versions. Its name and the part's may have 31 bytes together.
-   *
-   * @deprecated Raise `version` instead. Features that a part has had must stay.
+   * Only for a part whose stored data has *features*: names for commands that were added later, as in `{ refunds: ['refund'] }`.
+   * The cluster's configuration lists the active ones, and its log replays by them, so a node without them cannot open that data.
+   * Keep them unchanged. To add commands, raise `version`.
    */
   readonly features?: Readonly<Record<string, readonly (keyof Commands & string)[]>> | undefined;
 }
@@ -57,7 +55,6 @@ export function definePart<
   Commands extends CommandFunctions<Collections<Types>>,
   Queries extends QueryFunctions<ReadonlyCollections<Types>>,
 >(definition: PartDefinition<Types, Commands, Queries>): MachinePart & TypedCalls<Commands, Queries> {
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- parts that have features must keep them
   const { op, commands, features = {} } = definition;
   if (!Number.isInteger(op))
     throw invalid('A part needs an op (its operation code), which must be an integer.');

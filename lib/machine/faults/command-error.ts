@@ -22,10 +22,6 @@ export interface CommandErrorOptions extends ErrorOptions {
  * Replicas compare the reason, and not the message. To add, change or remove the reason of a command's refusal, raise the
  * machine's `version`, and keep the old reason while `meta.version` is the old one.
  *
- * In a cluster that was upgraded from 0.13.0, commands have reasons only after its activation (`cordwood activate` or
- * `client.admin.activateFeatures()`), because all replicas must store the same answers. Clients of 0.13.0 then find the
- * reason at the end of the message.
- *
  * @example
  * throw new CommandError('This order would trade with your own.', { reason: 'self-trade' });
  */

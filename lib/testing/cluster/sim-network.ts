@@ -38,11 +38,6 @@ export class SimNetwork {
     this.faults = new LinkFaults(events, random);
   }
 
-  /** The former name of `conditions`. */
-  get weather(): Conditions {
-    return this.conditions;
-  }
-
   /** Stops all traffic from `from` to `to`. */
   cut(from: Place, to: Place): void {
     this.#cut.add(`${from}>${to}`);

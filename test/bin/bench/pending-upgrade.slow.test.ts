@@ -39,7 +39,7 @@ t.test('the benchmark never finalizes an upgrade', async (t) => {
   const bench = (flags: string, env = {}) =>
     host.run(`bench -d 0.1s -c 2 --timeout 60s --addr ${server.address} ${flags}`.split(' '), env);
   const { features = [] } = node.status().config;
-  t.ok(features.includes('map.level:6') && features.includes('engine-level:7'), 'the levels of 0.13.0');
+  t.ok(features.includes('queue.level:6') && features.includes('engine-level:8'), 'the levels of 0.14.0');
 
   for (const flags of ['-w put', '-w get', '-w jobs', '-w push-pop', '--namespace shop'])
     t.match(await bench(flags), { code: 0 }, flags);

@@ -59,6 +59,7 @@ class FakeChannel implements Channel {
       maxFrameBytes: 1 << 20,
       maxWindow: 100,
       ordered: true,
+      release: '0.14.0',
       members,
     });
     this.#events.onData(out.take());

@@ -41,7 +41,13 @@ async function redialMs(
       open(given) {
         events = given;
         reply((out) =>
-          encodeWelcome(out, { ...node, maxFrameBytes: 1 << 20, maxWindow: 100, ordered: true }),
+          encodeWelcome(out, {
+            ...node,
+            maxFrameBytes: 1 << 20,
+            maxWindow: 100,
+            ordered: true,
+            release: '0.14.0',
+          }),
         );
       },
       write(bytes) {

@@ -335,6 +335,7 @@ export class FakeNode {
       maxWindow,
       auth,
       ordered: true,
+      release: '0.14.0',
     });
     return out.take();
   }

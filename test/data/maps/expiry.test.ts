@@ -8,11 +8,6 @@ import { KeyedCursor } from '../../../lib/bytes/keyed/keyed-cursor.ts';
 import { MapLevel, MapOp } from '../../../lib/data/maps/operations.ts';
 import { readableEntries } from '../../../lib/data/maps/readable-entries.ts';
 import { ENDED_AT_ONCE, MapPart } from '../../../lib/data/maps/state/map-part.ts';
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
-import { combine } from '../../../lib/machine/combined/combine.ts';
-import { SINCE_RELEASE_2 } from '../../../lib/machine/features.ts';
-import { Level } from '../../../lib/machine/level.ts';
 import type { CopySource } from '../../../lib/operations/data-copy.ts';
 import { chunked, collect } from '../../machine/support/run-machine.ts';
 import { PartRun } from '../../machine/support/part-run.ts';
@@ -81,8 +76,7 @@ t.test('after an election, only a kept entry outlasts its time to live', async (
   t.ok(await cluster.settle(map.put('brief', 2, { ifRevision: 0 })));
   await cluster.run(6000);
   t.equal(await cluster.settle(map.get('kept')), undefined, 'its owner has not renewed it');
-  t.ok(client.map('m', { grace: false }));
-  t.throws(() => client.map('m', { grace: true as never }), { code: 'BAD_OPTION' });
+  t.throws(() => client.map('m', { grace: false } as never), { code: 'BAD_OPTION' });
 });
 
 t.test('after an election, a cache serves nothing that has expired', async (t) => {
@@ -243,33 +237,7 @@ t.test('below that level, a log replays with a grace for every entry', async (t)
   t.equal(maps.run(MapOp.put, 'm', 'k', 'new', null, 1000, null, null, true)[0], Status.badCommand);
   maps.pass(4999);
   t.equal(maps.ask(MapOp.get, 'm', 'k')[0], Status.ok);
-  t.strictSame(maps.ask(MapOp.count, 'm')[1], [1, null], 'as a node of 0.13.0 answers');
+  t.strictSame(maps.ask(MapOp.count, 'm')[1], [1, null]);
   maps.pass(1);
   t.equal(maps.ask(MapOp.get, 'm', 'k')[0], Status.notFound);
-});
-
-t.test('below that level, a transaction that finds an entry expired outlasts the grace', async (t) => {
-  const cluster = await SimulatedCluster.start({
-    machine: () => {
-      const maps = new MapPart();
-      Object.assign(maps, { features: new Level(MapLevel.kept - 1, SINCE_RELEASE_2).features });
-      return combine({ name: 'stack', base: new StackMachine(), parts: [maps, new TransactionPart()] });
-    },
-  });
-  const client = cluster.client();
-  const countVisit = (key: string): Promise<void> =>
-    client.transaction(async (tx) => {
-      const map = tx.map<number>('m');
-      map.put(key, ((await map.get(key)) ?? 0) + 1, { ttlMs: 60_000, keepTtl: true });
-    });
-  await cluster.settle(client.map('m').put('brief', 10, { ttlMs: 1000 }));
-  t.equal(client.partCalls.level('map'), MapLevel.kept - 1);
-  cluster.leader!.crash(false);
-  await cluster.run(1500);
-  await cluster.untilLeader();
-  t.strictSame(await cluster.settle(keysOf(client.map('m').list())), []);
-  const delayed = countVisit('brief');
-  await cluster.settle(countVisit('new'), 2000);
-  await cluster.settle(delayed);
-  t.equal(await cluster.settle(client.map('m').get('brief')), 1);
 });

@@ -8,8 +8,9 @@ import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { TransactionPart } from '../../../lib/data/transactions/state/transaction-part.ts';
-import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
+import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { Queues } from '../../../lib/data/queues/operations.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { startServer } from '../../../lib/server.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -32,15 +33,18 @@ async function redisClientOf(t: Ending, node: RaftNode): Promise<RespClient> {
 const PIPELINE = ['LPUSH s a b c', 'LTRIM s 0 1', 'LMOVE s t LEFT LEFT', 'LPUSH s d', 'LRANGE s 0 -1'];
 const REPLIES = ':3 +OK $1 c :2 *2 $1 d $1 b';
 
-const OLD_LEVELS: Readonly<Record<string, string>> = { 'level:4': 'level:3', 'map.level:7': 'map.level:6' };
+const OLD_LEVELS: Readonly<Record<string, string>> = {
+  'level:4': 'level:3',
+  'queue.level:7': 'queue.level:6',
+};
 
-/** Three upgraded nodes. The stored level of their stacks is below the baseline, and that of their maps is the baseline. */
+/** Three upgraded nodes. The stored level of their stacks is below the baseline, and that of their queues is the baseline. */
 async function upgradedCluster(t: Ending): Promise<NodeCluster> {
   const features = builtInMachine().features!.map((feature) => OLD_LEVELS[feature] ?? feature);
   const machineOf = () => Object.assign(builtInMachine(), { features });
   const cluster = await NodeCluster.start(t, 3, { machineOf });
   await (await cluster.leader()).ready();
-  strictEqual(levelsOf(await cluster.leader()), 'level:3 map.level:6');
+  strictEqual(levelsOf(await cluster.leader()), 'level:3 queue.level:6');
   cluster.machineOf = builtInMachine;
   for (const id of [1, 2, 3]) await cluster.stop(id);
   const nodes = await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
@@ -51,7 +55,7 @@ async function upgradedCluster(t: Ending): Promise<NodeCluster> {
 const levelsOf = (node: RaftNode): string =>
   node
     .members()
-    .features.filter((feature) => /^(map\.)?level:/.test(feature))
+    .features.filter((feature) => /^(queue\.)?level:/.test(feature))
     .toSorted()
     .join(' ');
 
@@ -63,24 +67,19 @@ t.test('the command that finalizes an upgrade is named once, without its values'
   await using client = Client.local(await cluster.leader());
   await client.stack('s').push(1);
   t.strictSame([await client.stack('s').trim(1), finalizations(cluster)], [0, []]);
-  // A handle would leave `kept` out until its level is active.
-  const putKept = (name: string): Promise<unknown> => {
+  const pauseForRestore = async (name: string): Promise<unknown> => {
+    await client.queue(name).push('secret');
     const out = new ByteWriter();
-    writeRequest(
-      out,
-      Maps.put,
-      { name, key: 'secret', value: 'secret', ttlMs: 60_000, kept: true },
-      AS_OBJECTS,
-    );
+    writeRequest(out, Queues.pause, { name, ofRestore: true }, AS_OBJECTS);
     return client.command(out.buffer.subarray(0, out.position));
   };
-  await putKept('secret');
-  await putKept('m');
+  await pauseForRestore('secret');
+  await pauseForRestore('q');
   t.equal(finalizations(cluster).length, 1);
   t.match(finalizations(cluster), [
     {
       fields: { needsOperator: true },
-      message: /^the command "[a-z. ]*put" needs map\.level:7, .*rollback .* no longer possible/,
+      message: /^the command "[a-z. ]*pause" needs queue\.level:7, .*rollback .* no longer possible/,
     },
   ]);
   t.notMatch(JSON.stringify(finalizations(cluster)), /secret/);
@@ -97,11 +96,11 @@ t.test('no Redis command finalizes an upgrade', async (t) => {
   t.equal(await redis.say('LTRIM s 0 0', ...PIPELINE), `+OK ${REPLIES}`);
   t.equal(await redis.say('BLMOVE s t LEFT LEFT 0', 'DEL s'), '$1 d :1');
   t.match(await redis.say('MAP PUT m k v'), /^:\d+$/);
-  t.equal(levelsOf(leader), 'level:4 map.level:6');
+  t.equal(levelsOf(leader), 'level:4 queue.level:6');
 
   await using client = Client.local(leader);
   await client.admin.activateFeatures();
-  t.equal(levelsOf(leader), 'level:4 map.level:7');
+  t.equal(levelsOf(leader), 'level:4 queue.level:7');
   t.strictSame(finalizations(cluster), [], 'an operator who activates needs no warning');
 });
 

@@ -98,7 +98,7 @@ t.test('so is one whose answer the transaction knows already', async (t) => {
       name,
     );
     await t.rejects(
-      client.transaction((tx) => sum(tx, true), { strict: true }),
+      client.transaction((tx) => sum(tx, true)),
       { message: 'came to its end' },
     );
   }
@@ -114,18 +114,13 @@ t.test('any pending read fails the transaction, and one that is awaited late doe
     'a result': (tx) => ({ left: apples(tx) }),
     'the loser of a race': (tx) => Promise.race([apples(tx), Promise.resolve('cached')]),
   };
-  for (const [name, slip] of Object.entries(slips))
-    for (const options of [undefined, { strict: false }]) {
-      const work = (tx: Transaction): unknown => {
-        tx.counter('pending').add();
-        return slip(tx);
-      };
-      await t.rejects(
-        client.transaction(work, options),
-        { code: 'BAD_COMMAND', outcome: 'not_applied' },
-        name,
-      );
-    }
+  for (const [name, slip] of Object.entries(slips)) {
+    const work = (tx: Transaction): unknown => {
+      tx.counter('pending').add();
+      return slip(tx);
+    };
+    await t.rejects(client.transaction(work), { code: 'BAD_COMMAND', outcome: 'not_applied' }, name);
+  }
   await client.transaction(async (tx) => {
     const reads = [apples(tx), tx.map('stock').count()];
     await Promise.race(reads);

@@ -167,6 +167,7 @@ export class Rig {
       peerAddress: `127.0.0.1:${from}`,
       maxFrameBytes: 16 << 20,
       features: STANDARD_PEER_FEATURES,
+      release: '0.14.0',
       ...hello,
     });
     if (refusal === null) for (const lane of [Lane.control, Lane.data]) this.events.onUp(from, lane);

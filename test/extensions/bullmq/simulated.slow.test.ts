@@ -158,9 +158,9 @@ t.test('no job is lost, completes twice, or is in two states', async (t) => {
       seed,
       expectedErrors: faultErrors,
       machine: () => combine({ name: 'jobs', parts: [new BullPart()] }),
-      step: ({ client, dice }) => {
-        const queue = QUEUES[Math.floor(dice.next() * 2)]!;
-        const roll = dice.next() * 100;
+      step: ({ client, rng }) => {
+        const queue = QUEUES[Math.floor(rng.next() * 2)]!;
+        const roll = rng.next() * 100;
         if (roll < 18)
           return story.add(client, queue, [{}, { delay: 100 }, { priority: 2 }][Math.floor(roll) % 3]!);
         if (roll < 24) return story.addFlow(client, queue);

@@ -88,13 +88,13 @@ t.test("strict accepts only 'declared', which is no deployment", async (t) => {
         Object.assign(() => 0, { toString: () => 'code' }),
       ),
     ).hash;
-  // Workers of the previous release compute this hash with the option.
+  // Workers of the previous release compute this hash.
   const stored = createHash('sha256').update('0 code strict declared').digest('base64url');
-  t.strictSame([hashOf({}), hashOf({ strict: 'declared' })], [stored, stored]);
-  for (const strict of [true, false])
+  t.equal(hashOf({}), stored);
+  for (const strict of [true, false, 'declared'])
     t.throws(() => hashOf({ strict } as never), {
       code: 'BAD_OPTION',
-      message: /remove the option.*check\(\)/,
+      message: /strict/,
     });
 });
 

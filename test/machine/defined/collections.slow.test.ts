@@ -182,11 +182,11 @@ t.test('replicas agree under every kind of fault', async (t) => {
     machine: bank,
     seeds: sampleSize(15),
     expectedErrors: faultErrors,
-    step: ({ client, dice }) => {
-      const name = (): string => names[Math.floor(dice.next() * 3)]!;
-      const amount = 1 + Math.floor(dice.next() * 5);
+    step: ({ client, rng }) => {
+      const name = (): string => names[Math.floor(rng.next() * 3)]!;
+      const amount = 1 + Math.floor(rng.next() * 5);
       const calls = client.for(bank);
-      return dice.next() < 0.5
+      return rng.next() < 0.5
         ? calls.send('deposit', { id: name(), amount })
         : calls.send('transfer', { from: name(), to: name(), amount }).catch(() => undefined);
     },

@@ -136,7 +136,7 @@ t.test('parts agree on all replicas through faults', async (t) => {
     machine: both,
     seeds: sampleSize(5),
     expectedErrors: faultErrors,
-    step: ({ client, dice }) => client.send([500, 'add', { place: 'roof', celsius: dice.next() }]),
+    step: ({ client, rng }) => client.send([500, 'add', { place: 'roof', celsius: rng.next() }]),
   });
   t.equal(seeds, sampleSize(5));
 });

@@ -77,7 +77,7 @@ for (const [form, machine] of Object.entries(FORMS)) {
     t.equal(answer('apply', REASON_LEVEL - 1, ['refuse', ['a\x1fb']]), 'a\x1fb');
     for (const method of ['apply', 'query'] as const)
       t.equal(answer(method, REASON_LEVEL, ['refuse', ['No.', '', true]]), 'No.', 'the field of a subclass');
-    t.equal(answer('apply', REASON_LEVEL), 'No.\x1fself-trade', 'still a str, for clients of 0.13.0');
+    t.equal(answer('apply', REASON_LEVEL), 'No.\x1fself-trade');
     t.equal(answer('query', REASON_LEVEL - 1), 'No.\x1fself-trade');
   });
 }

@@ -63,9 +63,9 @@ for (const [name, machine] of Object.entries({ withCollections, withOneValue }))
       machine,
       seeds: 4,
       expectedErrors: [...faultErrors, 'BAD_COMMAND'],
-      step: ({ client, dice }) => {
-        const seat = String(Math.floor(dice.next() * 20));
-        return client.send(['hold', { seat, forMs: 1 + Math.floor(dice.next() * 500) }]);
+      step: ({ client, rng }) => {
+        const seat = String(Math.floor(rng.next() * 20));
+        return client.send(['hold', { seat, forMs: 1 + Math.floor(rng.next() * 500) }]);
       },
       invariant: ({ ask }) => {
         most = Math.max(most, ask(['held']) as number);

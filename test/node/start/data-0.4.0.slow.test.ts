@@ -30,7 +30,7 @@ t.test('a directory of a node that was killed', async (t) => {
 
   await withNode(path, { hours: 4 }, async (client, node) => {
     // The data has engine and queue level 5, which the leader raises to the baseline.
-    for (const level of ['engine-level:7', 'queue.level:6', 'lock.level:3'])
+    for (const level of ['engine-level:8', 'queue.level:6', 'lock.level:3'])
       t.ok(node[INTERNALS].core.config.features!.includes(level), level);
     const effects: string[] = [];
     const order = client.workflow('order', ORDER, orderCode(effects));

@@ -21,7 +21,7 @@ t.test("a node's welcome names its release", async (t) => {
 t.test('a client refuses a node that is too old, and says so', async (t) => {
   const out = new ByteWriter();
   const limits = { maxFrameBytes: 1 << 20, maxWindow: 100 };
-  encodeWelcome(out, { version: 1, clusterId: 'c', nodeId: 1, leader: null, ...limits });
+  encodeWelcome(out, { version: 1, clusterId: 'c', nodeId: 1, leader: null, ordered: true, ...limits });
   const welcome = out.take();
   const server = createServer((socket) =>
     socket
@@ -34,6 +34,6 @@ t.test('a client refuses a node that is too old, and says so', async (t) => {
   const addresses = [`127.0.0.1:${(server.address() as AddressInfo).port}`];
   await t.rejects(Client.connect({ addresses }), {
     code: 'INCOMPATIBLE_VERSION',
-    message: /runs a version before 0\.13\.0, .* upgrade the nodes first/,
+    message: /runs a version before 0\.14\.0, .* upgrade the nodes first/,
   });
 });

@@ -28,10 +28,10 @@ export const RELEASE_0_3: Release = {
 };
 
 /** The release from which a rolling upgrade is possible. */
-export const RELEASE_0_13: Release = {
+export const RELEASE_0_14: Release = {
   features: [
     ...BEFORE_LEVELS.features,
-    ...'engine-level:7 level:4 map.level:6 lock.level:3 counter.level:4 queue.level:6 bullmq.level:3'.split(
+    ...'engine-level:8 level:4 map.level:7 lock.level:3 counter.level:4 queue.level:6 bullmq.level:4'.split(
       ' ',
     ),
     ...'transaction transaction.level:4 namespace namespace.level:3'.split(' '),

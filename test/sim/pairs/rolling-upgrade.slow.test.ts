@@ -4,12 +4,12 @@ import t from '../../support/tap.ts';
 import { covers } from '../../../lib/machine/features.ts';
 import { allPairs } from './all-pairs.ts';
 import { type ClusterEvent, runPair } from './pair-run.ts';
-import { RELEASE_0_13 } from './releases.ts';
+import { RELEASE_0_14 } from './releases.ts';
 import { seed } from './sample.ts';
 
 const event: ClusterEvent = {
   name: 'rolling upgrade',
-  features: RELEASE_0_13.features,
+  features: RELEASE_0_14.features,
   losesNodes: true,
   errors: ['MEMORY_FULL'],
   async happen(deployment) {
@@ -20,7 +20,7 @@ const event: ClusterEvent = {
     await deployment.sleep(1500);
     for (const { memory } of deployment.nodes) memory.empty();
     const { features = [] } = (await deployment.ready()).core.config;
-    const added = features.filter((feature) => !covers(RELEASE_0_13.features, feature));
+    const added = features.filter((feature) => !covers(RELEASE_0_14.features, feature));
     assert(added.length === 0, `nobody has asked to activate ${added.join(', ')}`);
     const { activated } = await deployment.administer(({ admin }) => admin.activateFeatures());
     assert(activated.length > 0, 'the upgrade has no new level');

@@ -63,7 +63,7 @@ export class BullConnection {
   );
   #client: Client | null;
   #connecting: { readonly client: Promise<Client>; readonly stop: AbortController } | null = null;
-  /** Of `#client`. One from an earlier copy of this package knows no levels. */
+  /** Of `#client`. */
   #calls: Partial<PinningCalls> | undefined;
   #leaderlessLooks = 0;
   #cancelWatch = (): void => undefined;
@@ -232,20 +232,12 @@ export class BullConnection {
     return this.#call('ask', [BULL_OP, name, [queue, ...inputs]], options);
   }
 
-  /**
-   * Waits in the leader's line of a queue's idle workers. Resolves to whether it is this one's turn to take a job.
-   *
-   * @throws CordwoodError `UNSUPPORTED` if the leader is of a release without such lines
-   */
+  /** Waits in the leader's line of a queue's idle workers. Resolves to whether it is this one's turn to take a job. */
   waitInLine(queue: string, waitMs: number, signal: AbortSignal): Promise<boolean> {
     return this.#waitFor([BULL_OP, 'take', [queue]], waitMs, signal);
   }
 
-  /**
-   * Tells the leader that a client lives. Resolves to whether it is on the list of its queue.
-   *
-   * @throws CordwoodError `UNSUPPORTED` if the leader is of a release without a roll call
-   */
+  /** Tells the leader that a client lives. Resolves to whether it is on the list of its queue. */
   async reportPresence(queue: string, id: string, signal: AbortSignal): Promise<boolean> {
     return !(await this.#waitFor([BULL_OP, 'announce', [queue, id]], 0, signal));
   }

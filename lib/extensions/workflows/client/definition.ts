@@ -6,7 +6,6 @@ import {
   flag,
   object,
   type Rules,
-  shown,
   wholeNumber,
 } from '../../../util/check-options.ts';
 import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
@@ -20,13 +19,6 @@ const RULES: Rules<WorkflowOptions> = {
   events: object,
   keepMs: wholeNumber(0, MAX_DELAY_MS),
   version: wholeNumber(0),
-  strict: {
-    form: "omitted or 'declared'",
-    fits: (value) => value === 'declared',
-    describe: (value) =>
-      `${shown(value)}. Every workflow holds a run whose code has a bug or an undeclared change: remove the option, ` +
-      'throw an UnrecoverableError to fail a run, and call check() before you deploy',
-  },
   undoOnCancel: flag,
 };
 

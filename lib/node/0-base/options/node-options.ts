@@ -168,8 +168,6 @@ export interface NodeOptions {
    * one member is sufficient. Default false: a version is activated as soon as all members run it.
    */
   readonly holdVersion?: boolean | undefined;
-  /** Has no effect: a leader that knows that the nodes differ always refuses the commands of a custom machine. */
-  readonly refuseWhileDiverged?: true | undefined;
   /** The heartbeat interval. Default 100. An idle leader uses 70% of `electionTimeoutMs` instead, if that is longer. */
   readonly heartbeatMs?: number | undefined;
   /**

@@ -131,10 +131,6 @@ const RULES: Rules<NodeOptions> = {
   priority: wholeNumber(0, MAX_PRIORITY),
   leaseReads: flag,
   holdVersion: flag,
-  refuseWhileDiverged: {
-    form: 'true or omitted: nodes that are known to differ always refuse commands, so remove the option',
-    fits: (value) => value === true,
-  },
   heartbeatMs: timeMs,
   electionTimeoutMs: timeMs,
   restMs: wholeNumber(0, MAX_REST_MS),
@@ -172,7 +168,7 @@ const TLS_RULES: Rules<NodeTlsOptions> = {
   loopback: flag,
 };
 
-const REPLICA_OPTIONS = ['voters', 'instance', 'replaceAfterMs', 'strictClusterName'];
+const REPLICA_OPTIONS = ['voters', 'instance', 'replaceAfterMs'];
 
 /**
  * Checks the options and fills in the defaults.

@@ -8,7 +8,7 @@ import {
 import { isMember } from '../../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../../core/types.ts';
 import { covers } from '../../../machine/features.ts';
-import { OLDEST_PEER_RELEASE } from '../../../util/version.ts';
+import { isBeforeOldestPeer, OLDEST_PEER_RELEASE } from '../../../util/version.ts';
 import type { Logger } from '../../../util/logger.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 
@@ -509,8 +509,9 @@ function removedMessage(id: NodeId): string {
   );
 }
 
-function tooOld({ from, features }: PeerIntroduction): PeerRefusal | null {
-  if (STANDARD_PEER_FEATURES.every((feature) => features.includes(feature))) return null;
+function tooOld({ from, features, release }: PeerIntroduction): PeerRefusal | null {
+  const hasStandard = STANDARD_PEER_FEATURES.every((feature) => features.includes(feature));
+  if (hasStandard && !isBeforeOldestPeer(release)) return null;
   const message =
     `node ${from} runs a version before ${OLDEST_PEER_RELEASE}, from which a rolling upgrade is not possible: ` +
     'stop all nodes, and then start them with the new version. The data is kept';

@@ -2,7 +2,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import type { Config, NodeId } from '../../../core/types.ts';
 import { Baseline } from '../../../machine/baseline.ts';
 import { covers } from '../../../machine/features.ts';
-import { OLDEST_PEER_RELEASE } from '../../../util/version.ts';
+import { compareReleases, OLDEST_PEER_RELEASE } from '../../../util/version.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { RequestRefusal } from '../../0-base/holds/node-hold.ts';
 import type { PendingReads } from '../reads/pending-reads.ts';
@@ -84,9 +84,9 @@ export class BaselineGate {
           `Node ${peer} lacks ${level}: stop it, or start it with the same version and machine as this node`,
         );
     }
-    // A leader that names no release leaves the levels as they are.
-    const facts = core.leader === own ? undefined : registry.factsOf(core.leader);
-    if (facts === undefined || facts.release !== undefined) return null;
+    // A leader of the previous release has a lower baseline, and leaves these levels as they are.
+    const release = core.leader === own ? undefined : registry.factsOf(core.leader)?.release;
+    if (release === undefined || compareReleases(release, OLDEST_PEER_RELEASE) > 0) return null;
     return refusal(
       `The leader, node ${core.leader}, does not raise them automatically. Run: cordwood activate`,
     );

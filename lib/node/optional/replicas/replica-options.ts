@@ -1,13 +1,6 @@
 import { MAX_MEMBERS } from '../../../../protocol/constants.ts';
 import type { StateMachine } from '../../../machine/state-machine.ts';
-import {
-  badOption,
-  checkOptions,
-  flag,
-  type Rules,
-  timeMs,
-  wholeNumber,
-} from '../../../util/check-options.ts';
+import { badOption, checkOptions, type Rules, timeMs, wholeNumber } from '../../../util/check-options.ts';
 import type { NodeOptions } from '../../0-base/options/node-options.ts';
 import { resolveOptions } from '../../0-base/options/options.ts';
 
@@ -51,8 +44,6 @@ export interface ReplicaOptions extends Omit<
    * - Start a copy of the whole `dataDir` as a separate cluster. With `cluster`, list none of the original addresses.
    */
   readonly dataDir: string;
-  /** Has no effect: a replica always refuses the data and the members of a cluster with another name. */
-  readonly strictClusterName?: boolean | undefined;
   /**
    * The number of voters, for replicas that share `dataDir` and do not set `cluster`. The replicas discover each
    * other through that directory, so their addresses may change. A new cluster forms once this many replicas have
@@ -109,14 +100,11 @@ export function isReplica(options: NodeOptions | ReplicaOptions | undefined): op
   return (options as ReplicaOptions | undefined)?.autopilot !== undefined;
 }
 
-const RULES: Rules<
-  Pick<ReplicaOptions, 'autopilot' | 'voters' | 'instance' | 'replaceAfterMs' | 'strictClusterName'>
-> = {
+const RULES: Rules<Pick<ReplicaOptions, 'autopilot' | 'voters' | 'instance' | 'replaceAfterMs'>> = {
   autopilot: { form: 'true, or omitted', fits: (value) => value === true },
   voters: wholeNumber(1, MAX_MEMBERS),
   instance: wholeNumber(0, MAX_MEMBERS - 1),
   replaceAfterMs: timeMs,
-  strictClusterName: flag,
 };
 
 /**
@@ -125,11 +113,8 @@ const RULES: Rules<
  * @throws CordwoodError `BAD_OPTION`, naming the option
  */
 export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
-  const { autopilot, cluster, voters, instance, replaceAfterMs, peerAddress, strictClusterName, ...rest } =
-    options;
-  checkOptions({ autopilot, voters, instance, replaceAfterMs, strictClusterName }, RULES);
-  if (strictClusterName === true && (options.clusterName ?? '') === '')
-    throw badOption('strictClusterName', 'needs a clusterName');
+  const { autopilot, cluster, voters, instance, replaceAfterMs, peerAddress, ...rest } = options;
+  checkOptions({ autopilot, voters, instance, replaceAfterMs }, RULES);
   for (const name of ['id', 'join', 'joinTimeoutMs', 'waitForAddress'])
     if (Reflect.get(options, name) !== undefined)
       throw badOption(name, 'does not apply to replicas with autopilot: remove the option');

@@ -23,6 +23,7 @@ const hello = (from: number, incarnation: string, configIndex = 0): PeerIntroduc
   clientAddress: '',
   maxFrameBytes: 1 << 20,
   features: STANDARD_PEER_FEATURES,
+  release: '0.14.0',
   peerAddress: `10.0.0.${from}:1`,
   configIndex,
 });
@@ -310,11 +311,13 @@ t.test('once the members have agreed on a node’s directory, a returning node c
 t.test('a node that is too old is refused, and one of the previous release is not', async (t) => {
   const { registry } = make(configOf([1, 2, 3]));
   const features = STANDARD_PEER_FEATURES.filter((feature) => feature !== 'stops');
-  t.match(registry.judge({ ...hello(2, 'a'), features }), {
-    code: 'INCOMPATIBLE_VERSION',
-    message: /^node 2 runs a version before 0\.13\.0, .* stop all nodes/,
-  });
+  const { release: _, ...unnamed } = hello(2, 'a');
+  for (const old of [{ ...hello(2, 'a'), features }, unnamed, { ...unnamed, release: '0.9.0' }])
+    t.match(registry.judge(old), {
+      code: 'INCOMPATIBLE_VERSION',
+      message: /^node 2 runs a version before 0\.14\.0, .* stop all nodes/,
+    });
   t.equal(registry.judge(hello(2, 'a')), null);
   t.equal(registry.judge({ ...hello(3, 'b'), release: '0.15.0' }), null);
-  t.strictSame([registry.factsOf(2)!.release, registry.factsOf(3)!.release], [undefined, '0.15.0']);
+  t.strictSame([registry.factsOf(2)!.release, registry.factsOf(3)!.release], ['0.14.0', '0.15.0']);
 });

@@ -7,7 +7,9 @@ import {
   CLUSTER_FEATURES,
   ENGINE_LEVEL,
   engineFeature,
+  engineLevelIn,
   supportedFeatures,
+  withFeatures,
 } from '../../../../lib/machine/features.ts';
 import { collection, defineMachine } from '../../../../lib/machine/index.ts';
 import { defaultSessionLimits } from '../../../../lib/machine/sessions/session-table.ts';
@@ -44,7 +46,13 @@ async function clusterAt(level: number, code: Code): Promise<Cluster> {
     feature === engineFeature(ENGINE_LEVEL) ? engineFeature(level) : feature,
   );
   const cluster = new Cluster(code, 1, {}, features);
+  const [leader] = await cluster.roles();
+  // A leader activates only its own level or the baseline, so a lower one takes the entry that its release wrote.
+  leader.run(() =>
+    leader.core.proposeFeatures(withFeatures(leader.core.config.features ?? [], [engineFeature(level)])),
+  );
   await cluster.roles();
+  t.equal(engineLevelIn(leader.core.config.features!), level);
   return cluster;
 }
 

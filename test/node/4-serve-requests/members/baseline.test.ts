@@ -18,11 +18,11 @@ import { SimulatedCluster } from '../../../support/cluster/simulated-cluster.ts'
 import { type Answer, Caller } from '../../support/caller.ts';
 import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
-/** What the configuration of a built-in machine lists after the raise. These are the features of 0.13.0. */
+/** What the configuration of a built-in machine lists after the raise. These are the features of 0.14.0. */
 const BASELINE = [
-  ...['revisions', 'timers', 'release-2', 'quorums', 'merged-data', 'engine-level:7', 'level:4'],
-  ...['map', 'map.ifLock', 'map.level:6', 'lock', 'lock.level:3', 'counter', 'counter.level:4'],
-  ...['queue', 'queue.maxTaken', 'queue.level:6', 'bullmq', 'bullmq.level:3'],
+  ...['revisions', 'timers', 'release-2', 'quorums', 'merged-data', 'engine-level:8', 'level:4'],
+  ...['map', 'map.ifLock', 'map.level:7', 'lock', 'lock.level:3', 'counter', 'counter.level:4'],
+  ...['queue', 'queue.maxTaken', 'queue.level:6', 'bullmq', 'bullmq.level:4'],
   ...['transaction', 'transaction.level:4', 'namespace', 'namespace.level:3'],
 ].sort();
 /** The features of data from before there were levels. */
@@ -186,7 +186,7 @@ t.test('requests are refused after a bounded wait if the leader cannot raise the
 t.test('a follower names `cordwood activate` if its leader will not raise the levels', async (t) => {
   const machine = builtInMachine();
   const features = featuresOf(machine);
-  const facts = { features, release: undefined as string | undefined };
+  const facts = { features, release: '0.14.0' };
   const config = { features: OLD, members: [{ id: 1 }, { id: 2 }] };
   const core = { config, leader: 2, term: 3, lastIndex: 9, commitIndex: 9, termAt: () => 3 };
   const holds = new Holds();
@@ -199,7 +199,7 @@ t.test('a follower names `cordwood activate` if its leader will not raise the le
   core.term = 4;
   t.equal(gate.obstacle, null, 'a node that is catching up waits');
   core.term = 3;
-  facts.release = '0.14.0';
+  facts.release = '0.15.0';
   t.strictSame([gate.isClosed, gate.obstacle], [true, null]);
 });
 
@@ -218,7 +218,7 @@ t.test('a built-in part that a program adds later begins at the baseline', async
   for (const key of keys) await cluster.settle(cache.set(key, 'x'.repeat(1000)));
   const kept = (await cluster.settle(Promise.all(keys.map((key) => cache.get(key))))).filter(Boolean).length;
   t.ok(kept > 0 && kept <= 10, `${kept} entries of 1 kB`);
-  t.ok(activeAt(cluster.leader!).includes('map.level:6'));
+  t.ok(activeAt(cluster.leader!).includes('map.level:7'));
 });
 
 t.test('a worker may wait with a command that the cluster has not activated yet', async (t) => {
@@ -248,11 +248,11 @@ t.test('a first command that needs a level of the baseline activates nothing bey
   await cluster.settle(cluster.client().map('m').put('k', 1, { keepTtl: true }));
   t.strictSame(
     added().filter((feature) => feature.startsWith('map')),
-    ['map', 'map.level:6'],
+    ['map', 'map.level:7'],
     'the previous release can still open the data',
   );
   await cluster.settle(cluster.client().admin.activateFeatures());
-  t.ok(added().includes('map.level:7'));
+  t.ok(added().includes('queue.level:7'));
 });
 
 t.test("the raise leaves a program's held version as it is", async (t) => {
@@ -270,7 +270,7 @@ t.test("the raise leaves a program's held version as it is", async (t) => {
     t.equal(await cluster.send('place', 'b'), 1);
     t.strictSame(
       activeAt(cluster.leader!).filter((feature) => feature.includes(':')),
-      ['engine-level:7'],
+      ['engine-level:8'],
     );
   }
 });

@@ -485,7 +485,7 @@ t.test('the name that a cluster has given up does not open its directory', async
     code: 'WRONG_CLUSTER',
     message: /"production"/,
   });
-  await replicas.start({ clusterName: 'first', formerClusterName: 'production', strictClusterName: true });
+  await replicas.start({ clusterName: 'first', formerClusterName: 'production' });
   await replicas.stopAll();
 
   const copy = new Replicas(t, { cluster: [`127.0.0.1:${(await freePorts(1))[0]}`], clusterName: 'staging' });
