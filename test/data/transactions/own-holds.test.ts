@@ -2,6 +2,7 @@
 // No call of a transaction's function waits for the writes that the leader holds back for that transaction.
 import t from '../../support/tap.ts';
 import type { Client } from '../../../lib/client.ts';
+import { LockOp } from '../../../lib/data/locks/operations.ts';
 import type { SimClientOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { Bank } from './support/bank.ts';
 
@@ -140,4 +141,23 @@ t.test('the renewal of a kept entry waits for no hold, or for a third of its tim
     t.ok(simulation.nowMs - sinceMs < maxMs, key);
     await bank.done(Promise.all([ended, held]));
   }
+});
+
+t.test("a waiter's claim waits for no held write of its client", async (t) => {
+  const bank = await new Bank().open();
+  const { simulation } = bank;
+  const client = simulation.client();
+  let attempts = 0;
+  const ended = simulation.client().transaction(async (tx) => {
+    await tx.map('stock').get('apples');
+    if (++attempts === 1) await client.map('stock').put('apples', 0);
+    await bank.sleep(attempts < 3 ? 1500 : 0);
+    tx.map('reports').put('latest', 1);
+  });
+  await simulation.until('the hold', () => attempts === 2, 10_000);
+  const held = client.map('stock').put('apples', 2);
+  const sinceMs = simulation.nowMs;
+  await bank.done(client.send([LockOp.acquire, 'line', 'me', 1000, true], { isRenewal: true }));
+  t.ok(simulation.nowMs - sinceMs < PROMPT_MS);
+  await bank.done(Promise.all([ended, held]));
 });

@@ -12,7 +12,8 @@ const QUERY = { isQuery: true, footprint: noFootprint } as const;
 
 export const LOCK_TRAITS: TraitsTable<LockTable, LockCommand, Names> = traitsTable(LockOp, Locks, {
   acquire: {
-    footprint: noFootprint,
+    // A waiter renews its claim with this command. A first claim is ordered, and so still follows its client's writes.
+    footprint: () => RENEWAL_FOOTPRINT,
     reads: (table, command, _bytes, runTime) => readAcquisition(table, command, runTime),
     spaceUse(_table, { reader }) {
       // A stack's worker must be able to start on a nearly full disk, and acquires one lock in its life.
