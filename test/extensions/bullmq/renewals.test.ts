@@ -21,7 +21,7 @@ t.test("BullMQ's renewals are recognized, and its other commands are not", async
 t.test('the leader lets the renewals of locks and listings pass the writes that it holds back', async (t) => {
   const passes = (name: string): boolean => {
     const command = encodeValue([BULL_OP, name, ['bull:mail']]);
-    return new BullPart()[FOOTPRINT](command, 0, command.length).isRenewal === true;
+    return new BullPart()[FOOTPRINT]!(command, 0, command.length).isRenewal === true;
   };
   t.strictSame(['extendLocks', 'announce', 'add'].map(passes), [true, true, false]);
 });
