@@ -1,6 +1,6 @@
 import type { StateMachine } from './state-machine.ts';
 
-type MaybeDisposable = Pick<StateMachine, typeof Symbol.dispose | typeof Symbol.asyncDispose>;
+type MaybeDisposable = object & Pick<StateMachine, typeof Symbol.dispose | typeof Symbol.asyncDispose>;
 
 export const isDisposable = (machine: MaybeDisposable | undefined): boolean =>
   typeof (machine?.[Symbol.asyncDispose] ?? machine?.[Symbol.dispose]) === 'function';
@@ -17,7 +17,7 @@ export async function dispose(machine: MaybeDisposable): Promise<void> {
   disposed.add(machine);
   const replace = (name: PropertyKey, value: unknown): boolean =>
     Reflect.defineProperty(machine, name, { value, configurable: true, writable: true });
-  const method = (machine[Symbol.asyncDispose] ?? machine[Symbol.dispose])!;
+  const method: () => unknown = (machine[Symbol.asyncDispose] ?? machine[Symbol.dispose])!;
   const close: unknown = Reflect.get(machine, 'close');
   let hasUsedClose = method === close;
   if (typeof close === 'function')

@@ -121,7 +121,8 @@ t.test('a replica closes the machine of its factory if it cannot start', async (
 
 t.test('a failure of the node closes the machine', async (t) => {
   const inner = new Closing();
-  const machine = wrapMachine(inner as StateMachine, {
+  const plain: StateMachine = inner;
+  const machine = wrapMachine(plain, {
     apply() {
       throw new Error('a bug');
     },

@@ -1,13 +1,13 @@
-import type { Index } from '../../core/types.ts';
 import { type Finding, info } from '../../util/finding.ts';
 import type { Holds } from '../0-base/holds/holds.ts';
 import type { NodeHold } from '../0-base/holds/node-hold.ts';
 import type { Applier } from '../3-apply-writes/apply/applier.ts';
 import type { Pipeline } from '../2-batch-writes/pipeline.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
 
 export interface HoldWatchDeps {
   readonly holds: Pick<Holds, 'all'>;
-  readonly core: { readonly commitIndex: Index };
+  readonly core: Pick<RaftCore, 'commitIndex'>;
   readonly applier: Pick<Applier, 'applied'>;
   readonly pipeline: { readonly batcher: Pick<Pipeline['batcher'], 'queuedCommands'> };
 }

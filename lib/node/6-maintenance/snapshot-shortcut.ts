@@ -18,6 +18,8 @@ import type { Snapshots } from '../3-apply-writes/snapshots/snapshots.ts';
 import type { SpaceGuard } from '../1-sensors/disk-space/space-guard.ts';
 import type { MemoryGuard } from '../4-serve-requests/shortage/memory-guard.ts';
 import type { AnswerCheck } from '../3-apply-writes/answers/answer-check.ts';
+import type { OpenedNode } from '../0-base/opened/opened-node.ts';
+import type { AnswerRecorder } from '../0-base/opened/answer-recorder.ts';
 
 /** The assumed speed of a transfer. It is optimistic, because only a transfer that has begun can correct it. */
 const BYTES_PER_MS = (400 << 20) / 1000;
@@ -46,11 +48,11 @@ export interface SnapshotShortcutDeps extends Pick<
   readonly transfers: Pick<SnapshotTransfers, 'isFreeFor' | 'send' | 'totalBytesOf'>;
   readonly applier: Pick<Applier, 'applied'>;
   readonly snapshots: Pick<Snapshots, 'encodingMs'>;
-  readonly opened: { readonly restoredMs: number };
+  readonly opened: Pick<OpenedNode, 'restoredMs'>;
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
   readonly memory: Pick<MemoryGuard, 'full'>;
   readonly answers: Pick<AnswerCheck, 'isInDoubt'>;
-  readonly answerRecorder: { readonly isChecking: boolean } | null;
+  readonly answerRecorder: Pick<AnswerRecorder, 'isChecking'> | null;
 }
 
 /** An offer that this node has accepted. */

@@ -100,19 +100,17 @@ export class Statsd {
     const { node, server } = this.#source;
     const lines = new StatsdLines(this.#format, this.#totals);
     const metrics = node.metrics();
-    if (metrics !== undefined) {
-      describeNode(lines, metrics, server);
-      const work = workMonitorOf(node);
-      if (work !== undefined) {
-        const survey = work.survey();
-        describeWork(lines, survey);
-        lines.memory.lookUpAbsent(
-          'queue',
-          absentWork(survey, (namespace) => work.isComplete(namespace)),
-        );
-      }
-      describeMachine(lines, metrics);
+    describeNode(lines, metrics, server);
+    const work = workMonitorOf(node);
+    if (work !== undefined) {
+      const survey = work.survey();
+      describeWork(lines, survey);
+      lines.memory.lookUpAbsent(
+        'queue',
+        absentWork(survey, (namespace) => work.isComplete(namespace)),
+      );
     }
+    describeMachine(lines, metrics);
     describeServer(lines, server);
     if (lines.tooLong.length > 0 && !this.#toldTooLong) {
       this.#toldTooLong = true;

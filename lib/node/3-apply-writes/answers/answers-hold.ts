@@ -4,6 +4,7 @@ import { PREFETCH } from '../../../machine/abilities.ts';
 import { descend } from '../../../machine/router.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { CommandCheck, NodeHold, RequestRefusal } from '../../0-base/holds/node-hold.ts';
+import type { AnswerRecorder } from '../../0-base/opened/answer-recorder.ts';
 
 /**
  * Clients retry this refusal, because most differences end within moments, when the faulty node stops or
@@ -16,7 +17,7 @@ const DIVERGED: RequestRefusal = {
 };
 
 export interface AnswersHoldDeps extends Pick<CommonDeps, 'core' | 'machine' | 'reports'> {
-  readonly answerRecorder: { readonly isChecking: boolean } | null;
+  readonly answerRecorder: Pick<AnswerRecorder, 'isChecking'> | null;
 }
 
 /** The current result of comparing answers. `AnswerCheck` documents each member. */

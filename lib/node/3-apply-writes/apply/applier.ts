@@ -18,6 +18,7 @@ import type { BatchSize } from '../../2-batch-writes/batcher.ts';
 import type { EntryCache } from '../../2-batch-writes/entry-cache.ts';
 import type { Proposals } from '../../2-batch-writes/pipeline.ts';
 import type { Replies } from '../../0-base/loop/replies.ts';
+import type { OpenedNode } from '../../0-base/opened/opened-node.ts';
 
 /**
  * A turn applies no further entry after this many bytes or milliseconds, so that heartbeats and requests never wait
@@ -49,7 +50,7 @@ export interface ApplierDeps {
   /** Bytes of log that were applied while the node started. */
   readonly replayedBytes?: number;
   /** How long that took. */
-  readonly opened: { readonly replayedMs: number };
+  readonly opened: Pick<OpenedNode, 'replayedMs'>;
   readonly wake: () => void;
   readonly failed: (error: Error) => void;
 }

@@ -9,12 +9,13 @@ import type { NodeId } from '../../../core/types.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { PeerFrames } from '../../0-base/hooks/hooks.ts';
 import { REPLAY_PER_COST } from './snapshot-schedule.ts';
+import type { OpenedNode } from '../../0-base/opened/opened-node.ts';
 
 export interface SnapshotPausesDeps extends Pick<
   CommonDeps,
   'connected' | 'core' | 'options' | 'state' | 'transport'
 > {
-  readonly opened: { readonly isBuiltIn: boolean };
+  readonly opened: Pick<OpenedNode, 'isBuiltIn'>;
 }
 
 /**

@@ -12,6 +12,7 @@ import type { Config, NodeId } from '../../../core/types.ts';
 import { type Finding, info, problem, warning } from '../../../util/finding.ts';
 import { counted, namedNodes } from '../../../util/text.ts';
 import type { Liveness } from '../../1-sensors/peers/liveness.ts';
+import type { ResolvedOptions } from '../../0-base/options/options.ts';
 
 /** How many voters in force are needed for each decision. The leader counts as one of them. */
 export interface QuorumView {
@@ -182,7 +183,7 @@ const READS_WAIT: Finding = problem(
 /** The parts of a node that know its voters. */
 export interface CountingNode {
   readonly core: Pick<RaftCore, 'config' | 'leader' | 'quarantined' | 'role' | 'termCommitted'>;
-  readonly options: { readonly id: NodeId };
+  readonly options: Pick<ResolvedOptions, 'id'>;
   readonly liveness: Pick<Liveness, 'canVote' | 'isLive'>;
 }
 

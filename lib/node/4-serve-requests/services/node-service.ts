@@ -1,9 +1,7 @@
 import type { Right } from '../../../../protocol/constants.ts';
 import type { DecodedMap } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Config, Index, NodeId } from '../../../core/types.ts';
-import type { Identity } from '../../../log/directory/identity.ts';
 import type { DirectoryReport } from '../../../log/directory/inspect-directory.ts';
-import type { LagFile } from '../../../log/directory/lag-file.ts';
 import type { Disk } from '../../../log/disk/disk.ts';
 import type { JournalFiles } from '../../../log/directory/journal-files.ts';
 import type { SnapshotView } from '../../../machine/state-machine.ts';
@@ -23,6 +21,7 @@ import type { Waiters } from '../reads/waiters.ts';
 import type { LinkChecks } from '../../3-apply-writes/links/link-checks.ts';
 import type { WallClocks } from '../../1-sensors/clock/wall-clocks.ts';
 import type { Applier } from '../../3-apply-writes/apply/applier.ts';
+import type { Environment } from '../../0-base/opened/environment.ts';
 
 export const SERVICE: unique symbol = Symbol.for('cordwood.service');
 
@@ -80,13 +79,7 @@ export interface ServiceDeps extends CommonDeps {
   /** Absent if the node's environment has no place for a journal. */
   readonly journalFiles: JournalFiles | undefined;
   readonly pipeline: Pick<Pipeline, 'proposeEmpty'>;
-  readonly environment: {
-    readonly parent?: string | undefined;
-    readonly parentHistory?: string | undefined;
-    readonly parentEnd?: Identity['parentEnd'];
-    readonly place?: number | undefined;
-    readonly lagFile?: LagFile;
-  };
+  readonly environment: Pick<Environment, 'parent' | 'parentHistory' | 'parentEnd' | 'place' | 'lagFile'>;
   /** Not yet there while the services are created. */
   readonly services: Required<Pick<NodeService, 'backup' | 'backupVersion' | 'isBackupPartial'>>;
 }

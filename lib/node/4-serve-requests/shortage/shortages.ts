@@ -7,14 +7,16 @@ import type { SpaceGuard } from '../../1-sensors/disk-space/space-guard.ts';
 import type { CacheLimit, Shortage } from './policy.ts';
 import { Reserve } from './reserve.ts';
 import { sizeOf } from '../../../machine/faults/callback-faults.ts';
+import type { ResolvedOptions } from '../../0-base/options/options.ts';
+import type { ReplicatedState } from '../../../machine/sessions/replicated-state.ts';
 
 /** Cache writes are refused when a namespace has used this share of its quota. */
 const CACHE_QUOTA_SHARE = 0.8;
 
 export interface NodeShortageDeps {
-  readonly options: { readonly maxUncommittedBytes: number };
+  readonly options: Pick<ResolvedOptions, 'maxUncommittedBytes'>;
   readonly machine: StateMachine;
-  readonly state: { readonly appliedIndex: number };
+  readonly state: Pick<ReplicatedState, 'appliedIndex'>;
   readonly space: SpaceGuard;
   readonly memory: MemoryGuard;
 }

@@ -10,13 +10,14 @@ import type { LostCommands } from './loss/lost-commands.ts';
 import { NOT_BLOCKED, type RepairNotices, type OwnNotice } from './loss/repair-notices.ts';
 import { verdictOf } from './loss/verdict.ts';
 import type { Applier } from '../../3-apply-writes/apply/applier.ts';
+import type { Amendments } from './loss/amendments.ts';
 
 export interface BlockedEntryDeps extends Pick<CommonDeps, 'connected' | 'core' | 'options' | 'state'> {
   readonly applier: Pick<Applier, 'applied'>;
 }
 
 interface RepairParts {
-  readonly amendments: { readonly limit: Index };
+  readonly amendments: Pick<Amendments, 'limit'>;
   readonly answered: AnsweredCommands;
   readonly lostCommands: Pick<LostCommands, 'blockedAt'>;
   readonly fetch: PageFetch;

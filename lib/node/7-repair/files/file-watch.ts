@@ -7,7 +7,7 @@ import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import { waitUntil } from '../../0-base/loop/turn-loop.ts';
 import type { Services } from '../../4-serve-requests/services/services.ts';
-import type { CheckDirectory } from '../../0-base/opened/environment.ts';
+import type { Environment } from '../../0-base/opened/environment.ts';
 
 /** The pause between two checks, in election timeouts. A stop waits at most as long for a check. */
 const CHECK_EVERY = 2;
@@ -21,7 +21,7 @@ export interface FileWatchDeps extends Pick<
   CommonDeps,
   'core' | 'electionTimeoutMs' | 'failed' | 'holds' | 'log' | 'logger' | 'loop' | 'runtime' | 'wake'
 > {
-  readonly environment: { readonly checkDirectory?: CheckDirectory };
+  readonly environment: Pick<Environment, 'checkDirectory'>;
   readonly services: Pick<Services, 'checkFiles' | 'settleFiles'>;
   onDamage(damage: LogDamage): void;
 }

@@ -12,19 +12,18 @@ import { type DecodedMap, decodeFields, encodeValue } from '../../../../protocol
 import { peerFrame } from '../../../../protocol/peer/peer-frame.ts';
 import {
   decodeForward,
-  encodeAdmin,
   encodeAdminReply,
   FORWARD_HEADER_BYTES,
 } from '../../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../../core/types.ts';
 import type { PeerFrames } from '../../0-base/hooks/hooks.ts';
 import { recipientOf, type Sink } from '../../0-base/loop/replies.ts';
-import { RequestIds } from '../../4-serve-requests/forwarding/forwarder.ts';
 import { beginWait } from './wait-ops.ts';
 import type { AdminOp } from '../../4-serve-requests/services/node-service.ts';
 import { adminOps, adminOpsOf, type AdminDeps } from './admin-ops.ts';
 import { AdminReceipts, type AdminReceiptsDeps } from './admin-receipts.ts';
 import { forRemoteCaller } from '../../../util/remote-error.ts';
+import { AdminRelay, errorResponse, type Respond } from '../admin-relay.ts';
 
 /** The longest time for which the leader's answer is held back. */
 const CATCH_UP_MS = 2_000;
@@ -32,9 +31,6 @@ const CATCH_UP_MS = 2_000;
 const READY = encodeValue({ ready: true });
 const NOT_READY = encodeValue({ ready: false });
 const FIELDS_OF_WAIT = ['op', 'idempotencyKey', ...adminOps.get('waitToTake')!.fields];
-
-/** Takes a whole response frame, and may keep it. */
-type Respond = (response: Uint8Array) => void;
 
 /**
  * Handles requests about the cluster itself: members, changes of membership, leadership transfers and explanations. The
@@ -222,149 +218,9 @@ function errorForClient(error: unknown): CordwoodError {
   return new CordwoodError('MALFORMED', error.message, { cause: error });
 }
 
-function errorResponse(requestId: number, error: CordwoodError): Uint8Array {
-  const out = new ByteWriter(128);
-  encodeErrorResponse(out, requestId, statusOfError(error), error.code, error.message);
-  return out.take();
-}
-
 /** The status makes clients try another node. */
 function removedResponse(requestId: number, message: string): Uint8Array {
   const out = new ByteWriter(256);
   encodeErrorResponse(out, requestId, Status.noLeader, 'NODE_REMOVED', message);
   return out.take();
-}
-
-/** Returns the status that makes a client do the right thing: try again, ask again, or report. */
-function statusOfError(error: CordwoodError): Status {
-  if (error.outcome === 'unknown') return Status.unknown;
-  switch (error.code) {
-    case 'NOT_LEADER':
-    case 'NO_LEADER':
-      return Status.noLeader;
-    case 'SHUTTING_DOWN':
-      return Status.shuttingDown;
-    case 'UNSUPPORTED':
-      return Status.unsupported;
-    case 'MALFORMED':
-      return Status.malformed;
-    default:
-      return Status.refused;
-  }
-}
-
-interface Passed {
-  readonly leader: NodeId;
-  readonly requestId: number;
-  readonly client: Sink;
-  readonly respond: Respond;
-  /** The frame that ends the request at the leader if its client disconnects; null if it cannot be cancelled. */
-  readonly end: Uint8Array | null;
-  /** Since when another node is known to lead. */
-  deposedMs: number;
-}
-
-/**
- * Passes clients' admin requests on to the leader, and its answers back. Unlike forwarded commands, they may take
- * minutes, so only the loss of the leader ends the wait. The client has its own deadline.
- */
-class AdminRelay {
-  readonly #deps: Pick<AdminDeps, 'core' | 'transport'>;
-  readonly #passed = new Map<number, Passed>();
-  /** The tokens of each client's requests. */
-  readonly #byClient = new WeakMap<Sink, Set<number>>();
-  readonly #tokens: RequestIds;
-
-  constructor(deps: Pick<AdminDeps, 'core' | 'transport' | 'runtime'>) {
-    this.#deps = deps;
-    this.#tokens = new RequestIds(deps.runtime);
-  }
-
-  pass(frame: Uint8Array, client: Sink, respond: Respond, end: Uint8Array | null = null): void {
-    this.ask(this.#deps.core.leader, frame, client, respond, end);
-  }
-
-  /** Like `pass`, but to any node. A node other than the leader must answer immediately. */
-  ask(
-    leader: NodeId,
-    frame: Uint8Array,
-    client: Sink,
-    respond: Respond,
-    end: Uint8Array | null = null,
-  ): void {
-    const token = this.#tokens.next();
-    const requestId = frameRequestId(frame, 0);
-    if (this.#send(leader, token, frame)) {
-      this.#passed.set(token, { leader, requestId, client, respond, end, deposedMs: Infinity });
-      this.#byClient.set(client, (this.#byClient.get(client) ?? new Set<number>()).add(token));
-    } else respond(errorResponse(requestId, new CordwoodError('NO_LEADER', 'the leader cannot be reached')));
-  }
-
-  /** Called with the leader's answer: a whole response frame in `bytes[start, end)`. */
-  replied(from: NodeId, token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (this.#passed.get(token)?.leader === from) this.#remove(token).respond(copyOf(bytes, start, end));
-  }
-
-  /** Called when the connection to `peer` is lost. The peer may have executed the requests that were sent to it. */
-  lost(peer: NodeId): void {
-    for (const [token, { leader }] of this.#passed)
-      if (leader === peer) this.#giveUp(token, 'the connection to the leader was lost before it answered');
-  }
-
-  /**
-   * Fails the waits (`waitToTake`) that were relayed to a leader whose answers `mayBeLost`. A client that
-   * missed its notification would wait until its timeout although a value is available, and a retry is
-   * harmless. Other requests stay pending: they may still be running, and a former leader answers the request
-   * that deposed it.
-   */
-  endWaits(mayBeLost: (leader: NodeId) => boolean): void {
-    for (const [token, { leader, end }] of this.#passed)
-      if (end !== null && mayBeLost(leader))
-        this.#giveUp(token, "the leader's response to the forwarded request may have been lost");
-  }
-
-  /** Called periodically. Gives up the requests to a node that has not answered for `graceMs` since it was deposed. */
-  expire(nowMs: number, graceMs: number): void {
-    const { leader } = this.#deps.core;
-    for (const [token, passed] of this.#passed) {
-      if (leader === 0 || leader === passed.leader) passed.deposedMs = Infinity;
-      else passed.deposedMs = Math.min(passed.deposedMs, nowMs);
-      if (nowMs - passed.deposedMs > graceMs)
-        this.#giveUp(token, 'the request was forwarded to the former leader, which has not answered');
-    }
-  }
-
-  /** Called when this node stops. */
-  close(): void {
-    for (const token of this.#passed.keys())
-      this.#giveUp(token, 'the node stopped before the leader answered');
-  }
-
-  detach(client: Sink): void {
-    for (const token of this.#byClient.get(client) ?? []) {
-      const { end, leader } = this.#remove(token);
-      // Nothing waits for the answer to this frame.
-      if (end !== null) this.#send(leader, this.#tokens.next(), end);
-    }
-  }
-
-  #send(leader: NodeId, token: number, frame: Uint8Array): boolean {
-    const { transport } = this.#deps;
-    if (!transport.send(leader, Lane.data, peerFrame(encodeAdmin, token, frame))) return false;
-    transport.flush();
-    return true;
-  }
-
-  #giveUp(token: number, why: string): void {
-    const { requestId, respond } = this.#remove(token);
-    respond(errorResponse(requestId, new CordwoodError('OUTCOME_UNKNOWN', why)));
-  }
-
-  /** Returns a request and forgets it. */
-  #remove(token: number): Passed {
-    const passed = this.#passed.get(token)!;
-    this.#passed.delete(token);
-    this.#byClient.get(passed.client)!.delete(token);
-    return passed;
-  }
 }

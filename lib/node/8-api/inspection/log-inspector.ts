@@ -23,6 +23,7 @@ import { EntryDescriber } from '../../4-serve-requests/inspection/entry-describe
 import type { RaftTimeline } from '../../0-base/loop/raft-timeline.ts';
 import { labelOf } from '../../../../protocol/cluster-label.ts';
 import type { Applier } from '../../3-apply-writes/apply/applier.ts';
+import type { AdminRelay } from '../admin-relay.ts';
 
 /** The total size of the entries that one request decodes. It exceeds the largest entry under the default limits. */
 const MAX_REQUEST_BYTES = 6 << 20;
@@ -41,12 +42,7 @@ export interface LogInspectorDeps extends Pick<
   readonly applier: Pick<Applier, 'applied'>;
   readonly cache: EntryCache;
   readonly timeline: RaftTimeline;
-  readonly admin: {
-    readonly relay: {
-      ask(peer: NodeId, frame: Uint8Array, client: Sink, respond: (response: Uint8Array) => void): void;
-      detach(client: Sink): void;
-    };
-  };
+  readonly admin: { readonly relay: Pick<AdminRelay, 'ask' | 'detach'> };
 }
 
 /** Executes the admin operation `log`. It needs no leader, writes nothing, and does no work between requests. */

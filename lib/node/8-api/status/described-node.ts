@@ -24,6 +24,7 @@ import type { SnapshotTransfers } from '../../3-apply-writes/snapshots/snapshot-
 import type { Snapshots } from '../../3-apply-writes/snapshots/snapshots.ts';
 import type { LogRepair } from '../../7-repair/log/log-repair.ts';
 import type { DataRepair } from '../../7-repair/data/data-repair.ts';
+import type { Components } from '../../0-base/hooks/components.ts';
 
 /** A component that reports its own findings. */
 interface Reporter {
@@ -65,5 +66,5 @@ export interface DescribedNode extends CommonDeps {
   readonly quarantine: QuarantineGuard;
   readonly wallClocks: WallClocks;
   readonly answers: Reporter;
-  readonly components: { findings(onlyCheap: boolean): Iterable<Finding> };
+  readonly components: Pick<Components, 'findings'>;
 }

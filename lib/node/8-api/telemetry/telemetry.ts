@@ -10,10 +10,11 @@ import type { MembersView } from '../status/status.ts';
 import { EventLog } from '../../1-sensors/telemetry/event-log.ts';
 import { type Measured, Recorder } from './recorder.ts';
 import { Summaries } from '../../1-sensors/telemetry/summaries.ts';
+import type { DeadConnectionDetector } from '../../1-sensors/peers/dead-connection-detector.ts';
 
 type ViewedNode = DescribedNode & {
   readonly view: NodeView;
-  readonly deadConnections: { asked(peer: NodeId, nowMs: number): void };
+  readonly deadConnections: Pick<DeadConnectionDetector, 'asked'>;
   readonly reachProbe: Pick<ReachProbe, 'received'>;
 };
 

@@ -11,6 +11,7 @@ import type { Sink } from '../../0-base/loop/replies.ts';
 import { STOPPING, type WaitLimits } from '../../0-base/loop/turn-loop.ts';
 import type { ReadRouter } from '../../4-serve-requests/read-router.ts';
 import { type NodeVacuum, POLL_MS, type VacuumProgress } from './node-vacuum.ts';
+import type { AdminRelay } from '../admin-relay.ts';
 
 export interface VacuumOptions {
   /** The `index` of an earlier result: waits for that vacuum, and begins one only on members that have not had it. */
@@ -42,12 +43,7 @@ export interface ClusterVacuumDeps extends Pick<
 > {
   readonly readRouter: Pick<ReadRouter, 'barrier'>;
   readonly nodeVacuum: Pick<NodeVacuum, 'ask'>;
-  readonly admin: {
-    readonly relay: {
-      ask(peer: NodeId, frame: Uint8Array, client: Sink, respond: (response: Uint8Array) => void): void;
-      detach(client: Sink): void;
-    };
-  };
+  readonly admin: { readonly relay: Pick<AdminRelay, 'ask' | 'detach'> };
 }
 
 const SILENT = 'the node does not respond';

@@ -12,6 +12,7 @@ import type { Admission } from '../../4-serve-requests/writes/admission.ts';
 import type { SnapshotReceiver } from '../../3-apply-writes/snapshots/snapshot-receiver.ts';
 import type { Services } from '../../4-serve-requests/services/services.ts';
 import type { Snapshots } from '../../3-apply-writes/snapshots/snapshots.ts';
+import type { Environment } from '../../0-base/opened/environment.ts';
 
 /** How often a vacuum polls the condition that it waits for. */
 export const POLL_MS = 20;
@@ -36,10 +37,7 @@ export interface NodeVacuumDeps extends Pick<
   'core' | 'electionTimeoutMs' | 'holds' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'
 > {
   readonly admission: Pick<Admission, 'submit'>;
-  readonly environment: {
-    readonly savedStates?: { removeAll(): void };
-    readonly recentChanges?: { vacuum(revision: number): Promise<void> };
-  };
+  readonly environment: Pick<Environment, 'savedStates' | 'recentChanges'>;
   readonly receiver: Pick<SnapshotReceiver, 'isReceiving'>;
   readonly services: Pick<Services, 'vacuum'>;
   readonly snapshots: Pick<Snapshots, 'counts' | 'isRunning' | 'ask' | 'dropLogThrough'>;

@@ -14,8 +14,7 @@ const nodeOptions = { id: 1, cluster: ['127.0.0.1:1'], dataDir: 'none', machine:
 const startNode = (over: Loose): Promise<unknown> => RaftNode.start({ ...nodeOptions, ...over });
 const connect = (over: Loose): Promise<unknown> => Client.connect({ addresses: ['127.0.0.1:1'], ...over });
 const requests = new FakeNode();
-const serve = (over: Loose): Promise<Server> =>
-  startServer({ node: requests, listen: { port: 0 }, ...over } as never);
+const serve = (over: Loose): Promise<Server> => startServer({ node: requests, listen: { port: 0 }, ...over });
 
 /** Who takes the options, one that is wrong, and what the message says. */
 const WRONG: [(over: Loose) => Promise<unknown>, Loose, RegExp][] = [

@@ -1,6 +1,7 @@
 import type { SavedStates } from '../../../../log/directory/saved-states.ts';
 import { attempt } from '../../../../log/disk/disk-error.ts';
 import { type Finding, problem } from '../../../../util/finding.ts';
+import type { Environment } from '../../../0-base/opened/environment.ts';
 
 const MAX_NAMED = 10;
 
@@ -10,7 +11,7 @@ export class DroppedLists {
   /** Null until the directory has been read. No file is added while the node runs. */
   #paths: string[] | null = null;
 
-  constructor({ environment }: { readonly environment: { readonly savedStates?: SavedStates } }) {
+  constructor({ environment }: { readonly environment: Pick<Environment, 'savedStates'> }) {
     this.#files = environment.savedStates;
   }
 

@@ -16,6 +16,7 @@ import type { PageRepair } from '../page-repair.ts';
 import type { Backups } from '../../files/backup.ts';
 import type { StateRepair } from '../../../3-apply-writes/snapshots/state-repair.ts';
 import type { SpaceGuard } from '../../../1-sensors/disk-space/space-guard.ts';
+import type { Environment } from '../../../0-base/opened/environment.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
@@ -34,7 +35,7 @@ export interface LastCopyDeps extends Pick<
   CommonDeps,
   'core' | 'failed' | 'holds' | 'log' | 'loop' | 'options' | 'state'
 > {
-  readonly environment: { readonly savedStates?: SavedStates };
+  readonly environment: Pick<Environment, 'savedStates'>;
   readonly backups: Pick<Backups, 'ofOwnState'>;
   readonly stateRepair: Pick<StateRepair, 'wantedIndex'>;
   readonly space: Pick<SpaceGuard, 'markBytes'>;

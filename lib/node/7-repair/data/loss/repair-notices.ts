@@ -11,6 +11,7 @@ import type { CommonDeps } from '../../../1-sensors/common-deps.ts';
 import { positionOf } from './answered-commands.ts';
 import type { LostCommands } from './lost-commands.ts';
 import { type Verdict, verdictOf } from './verdict.ts';
+import type { AnswerRecorder } from '../../../0-base/opened/answer-recorder.ts';
 
 /** In election timeouts: how long a node takes no new snapshot, for the sake of a peer that cannot apply an entry. */
 const KEEPS_SNAPSHOT = 30;
@@ -23,7 +24,7 @@ export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected'
 > & {
-  readonly answerRecorder: { dropFrom(index: Index): void } | null;
+  readonly answerRecorder: Pick<AnswerRecorder, 'dropFrom'> | null;
 };
 
 /** What a node reports about the entry that it cannot apply. */
