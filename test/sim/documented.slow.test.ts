@@ -12,7 +12,6 @@ import { coreBugs } from './known-bugs/core-bugs.ts';
 import { replicaBugs } from './known-bugs/replica-bugs.ts';
 import { timeBugs } from './known-bugs/time-bugs.ts';
 import { waitingBugs } from './known-bugs/waiting-bugs.ts';
-import { events } from './pairs/events.ts';
 import { itemsUnder, readme as text } from './support/readme-items.ts';
 import { root } from '../support/root.ts';
 
@@ -85,13 +84,4 @@ t.test('every command that is documented for the simulator exists', async (t) =>
   for (const [, line] of manual.matchAll(/^npm run soak -- (.*)$/gm)) {
     for (const [, option] of line!.matchAll(/--([a-z]+)/g)) t.ok(options.includes(`${option!}: {`), option!);
   }
-});
-
-t.test('the manual has a row for every event', async (t) => {
-  const [table] = manual.slice(manual.indexOf('| event |')).split('\n\n');
-  const rows = table!.split('\n').slice(2);
-  t.strictSame(
-    rows.map((row) => row.split('|')[1]!.trim()),
-    events.map(({ name }) => name),
-  );
 });

@@ -3,15 +3,25 @@ import type { Index, NodeId, Term } from '../../../lib/core/types.ts';
 import type { Entry } from './entry.ts';
 
 export type Invariant =
+  // A term has at most one leader, even across restarts.
   | 'election safety'
+  // Two logs that have an entry with the same index and term are equal up to that entry.
   | 'log matching'
+  // A leader has every entry that was committed in its own term or an earlier one.
   | 'leader completeness'
+  // No two nodes ever commit different entries at one index.
   | 'agreement on commits'
+  // A read is answered at an index that includes every entry committed before it began.
   | 'no stale read'
+  // A node uses the newest configuration in its log or snapshot.
   | 'configuration in force'
+  // A follower commits only entries that it has compared with the leader's.
   | 'comparison before commit'
+  // A follower commits an amended entry only if it has the amendment.
   | 'amendment before commit'
+  // Nothing is appended to a damaged log, and nothing replaces it during a rebuild.
   | 'damaged log untouched'
+  // A node in quarantine reports its loss to the leader only if its disk shows that loss.
   | 'mark before report'
   | 'assertion of the core';
 

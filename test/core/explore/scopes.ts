@@ -1,4 +1,4 @@
-/** The scopes of the search. docs/internals/testing.md lists their sizes, and what they all leave out. */
+/** The scopes of the search. docs/internals/testing.md says what they all leave out. */
 import type { NodeId } from '../../../lib/core/types.ts';
 import type { Input, LossKind } from './inputs.ts';
 import type { Event, Scope, Setup } from './scope.ts';

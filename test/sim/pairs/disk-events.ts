@@ -21,6 +21,7 @@ const valueOf = (key: string): Buffer => Buffer.alloc(key.length > 1 ? 140_000 :
 
 export const diskEvents: readonly ClusterEvent[] = [
   {
+    // The leader's data is moved to page files, which are then corrupted.
     name: 'pages damaged',
     isBrief: true,
     losesNodes: true,
@@ -36,6 +37,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // Each map and stack remains intact on only one node, which is not the same for all of them.
     name: 'rot on all nodes',
     isBrief: true,
     losesNodes: true,
@@ -53,6 +55,8 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // Each node in turn is asked for a snapshot; then all nodes crash, and each map and stack is corrupted on
+    // one node.
     name: 'rot on all nodes in a crash',
     snapshotLogBytes: 1 << 30,
     isBrief: true,
@@ -90,6 +94,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // All nodes crash, and each loses 4 KiB of its snapshot file.
     name: 'rot in all snapshots',
     isBrief: true,
     losesNodes: true,
@@ -108,6 +113,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // 4 KiB of a value are corrupted on all nodes, and are repaired from parity.
     name: 'the same sector on all nodes',
     isBrief: true,
     losesNodes: true,
@@ -144,6 +150,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // All inner pages in the page files are destroyed, and their second copies are used.
     name: 'inner pages on all nodes',
     isBrief: true,
     losesNodes: true,
@@ -163,6 +170,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // All nodes crash; a value is corrupted on one node, and the others keep only the files that contain it.
     name: 'most page files gone',
     isBrief: true,
     losesNodes: true,
@@ -197,6 +205,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // A value is corrupted on all nodes; only reads of that value fail.
     name: 'one value lost',
     isBrief: true,
     losesNodes: true,
@@ -223,6 +232,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // A pop waits until the member returns, and then receives its value.
     name: 'last copy on a member that is down',
     isBrief: true,
     losesNodes: true,
@@ -253,6 +263,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // A job with a key is corrupted on all nodes; its queue continues, and a discard removes the job.
     name: 'keys discarded',
     isBrief: true,
     losesNodes: true,
@@ -282,6 +293,8 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // A transaction acknowledges a job, then all nodes crash and lose the job's value; the log is replayed
+    // without the value, and nothing is undone.
     name: 'finished job lost in a crash',
     snapshotLogBytes: 1 << 30,
     isBrief: true,
@@ -321,6 +334,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // After a vacuum, no file contains a deleted value.
     name: 'vacuum',
     isBrief: true,
     emptiesCaches: true,
@@ -340,6 +354,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    // All nodes crash, and each loses a different part of its log.
     name: 'rot in all logs',
     isBrief: true,
     losesNodes: true,
@@ -361,7 +376,9 @@ export const diskEvents: readonly ClusterEvent[] = [
       );
     },
   },
+  // Page file I/O fails on all nodes at once; no node may stop.
   passingFault('EIO for a second', 'EIO'),
+  // No node can open a page file; no node may stop.
   passingFault('out of files for a second', 'EMFILE'),
 ];
 

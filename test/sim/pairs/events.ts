@@ -31,6 +31,7 @@ const UNAVAILABLE = ['TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN
 /** Every entry meets every workload. */
 export const events: readonly ClusterEvent[] = [
   {
+    // Three consecutive leaders crash and restart.
     name: 'leader killed',
     isBrief: true,
     losesNodes: true,
@@ -44,6 +45,7 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // The leader is suspended for 8 s.
     name: 'leader frozen',
     isBrief: true,
     losesNodes: true,
@@ -54,9 +56,12 @@ export const events: readonly ClusterEvent[] = [
       leader.resume();
     },
   },
+  // The outage outlasts call timeouts and leases.
   noMajority('no majority for a minute', PAST_LEASES_MS),
+  // The outage outlasts client sessions.
   noMajority('no majority for 11 minutes', PAST_SESSIONS_MS),
   {
+    // The nodes start one at a time, a minute after the application.
     name: 'program started first',
     errors: UNAVAILABLE,
     startsPrograms: true,
@@ -71,9 +76,12 @@ export const events: readonly ClusterEvent[] = [
       }
     },
   },
+  // An application blocks its event loop for 8 s with a request in flight.
   { ...blockedThread('thread blocked', PAST_CALLS_MS), isBrief: true },
+  // An application blocks its event loop for a minute.
   { ...blockedThread('thread blocked until leases end', PAST_LEASES_MS), endsLeases: true },
   {
+    // One replica crashes with work in progress, and is replaced.
     name: 'program killed',
     killsPrograms: true,
     endsLeases: true,
@@ -84,6 +92,7 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // One replica closes its clients with calls in flight, exits, and is replaced.
     name: 'program closes its clients',
     errors: ['CLOSED'],
     killsPrograms: true,
@@ -95,6 +104,7 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // All nodes are at their memory limit for a minute.
     name: 'memory full',
     errors: ['MEMORY_FULL'],
     async happen(deployment, run) {
@@ -104,6 +114,7 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // Every namespace exceeds its quota for a minute.
     name: 'quota full',
     hasAuth: true,
     errors: ['MEMORY_FULL'],
@@ -116,14 +127,17 @@ export const events: readonly ClusterEvent[] = [
       await deployment.reload();
     },
   },
+  // The nodes accept only a new token, which the applications already have.
   { ...tokenChanged('token changed', 0), isBrief: true },
   // A handler whose own call has failed runs again.
   {
+    // The applications receive the new token 8 s after the nodes.
     ...tokenChanged('new token comes late', PAST_CALLS_MS),
     errors: ['UNAUTHENTICATED', 'TIMEOUT'],
     endsLeases: true,
   },
   {
+    // All embedded nodes and their workers close at once; only for workloads with `canEmbed`.
     name: 'all replicas stop together',
     isBrief: true,
     embedsPrograms: true,
@@ -142,8 +156,10 @@ export const events: readonly ClusterEvent[] = [
       run.startPrograms();
     },
   },
+  // Commands that add data are rejected for a minute.
   fullDisks('disks nearly full', MIN_FREE_BYTES - 1, ['DISK_FULL']),
   {
+    // The disks have no free space for a minute.
     ...fullDisks('disks full', 0, ['DISK_FULL', ...UNAVAILABLE]),
     losesNodes: true,
     endsLeases: true,
@@ -151,6 +167,7 @@ export const events: readonly ClusterEvent[] = [
   },
   ...diskEvents,
   {
+    // The cluster grows to five nodes, and then shrinks again, removing the leader.
     name: 'scaling up and down',
     losesNodes: true,
     async happen(deployment) {
@@ -167,6 +184,7 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // A node and its disk are lost permanently.
     name: 'member replaced',
     isBrief: true,
     losesDisk: true,
@@ -180,6 +198,8 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // The applications crash, and restart on a cluster restored from a continuous backup whose store had
+    // transient failures.
     name: 'restore to a point in time',
     hasBackup: true,
     losesDisk: true,
@@ -221,6 +241,7 @@ export const events: readonly ClusterEvent[] = [
     },
   },
   {
+    // The applications crash, and restart on a restored cluster.
     name: 'backup and restore',
     killsPrograms: true,
     losesDisk: true,
