@@ -21,7 +21,10 @@ export async function dispose(machine: MaybeDisposable): Promise<void> {
   const close: unknown = Reflect.get(machine, 'close');
   let hasUsedClose = method === close;
   if (typeof close === 'function')
-    replace('close', (...args: unknown[]): unknown => ((hasUsedClose = true), close.apply(machine, args)));
+    replace('close', (...args: unknown[]): unknown => {
+      hasUsedClose = true;
+      return Reflect.apply(close, machine, args) as unknown;
+    });
   try {
     await method.call(machine);
   } finally {
