@@ -2,7 +2,7 @@
 // Whole nodes that keep nothing in memory from one command to the next.
 import t from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
-import { ORDER_LEVEL } from '../../lib/machine/engine-levels.ts';
+import { REASON_LEVEL } from '../../lib/machine/engine-levels.ts';
 import { engineLevelIn, supportedFeatures } from '../../lib/machine/features.ts';
 import { damageAll, pageBytesOf, PagedCluster, pageFilesOf, valueOf } from './support/paged-cluster.ts';
 import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
@@ -62,7 +62,7 @@ t.test('snapshots hold all data themselves until the level is in force', async (
   node.crash(true);
   features = undefined;
   await cluster.put(1);
-  t.equal(engineLevelIn(node.core.config.features), ORDER_LEVEL, 'the baseline');
+  t.equal(engineLevelIn(node.core.config.features), REASON_LEVEL, 'the baseline');
   t.ok((await cluster.save(node)).length > 0);
   node.crash(true);
   await cluster.verify();
