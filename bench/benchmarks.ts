@@ -22,6 +22,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'this checkout against another revision, in turn',
     short: `${MOMENT} --conc=8 --heat=0 --log-ahead=0`,
   },
+  calls: {
+    program: 'calls',
+    measures: 'JavaScript calls and functions for one write and one read, which do not depend on the host',
+    short: '--count=10',
+  },
   published: {
     program: 'published',
     measures: 'the comparisons of docs/performance.md',

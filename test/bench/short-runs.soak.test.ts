@@ -16,7 +16,7 @@ import { distDirectory } from '../support/built.ts';
 const MAIN = path.join(distDirectory(), 'bench/main.js');
 const bench = (...args: string[]) => run(process.execPath, [MAIN, ...args]);
 /** They keep nothing on disk. */
-const IN_MEMORY = ['failover outages', 'machine-apply', 'bullmq-apply'];
+const IN_MEMORY = ['calls', 'failover outages', 'machine-apply', 'bullmq-apply'];
 /** Why a benchmark cannot run here. */
 const LACKS: Record<string, string | false> = {
   resp: spawnSync('redis-benchmark', ['--version']).status !== 0 && 'it needs redis-benchmark',

@@ -23,6 +23,7 @@ const SHARED = new Set([
   'lib/log/disk/disk-error.js',
   'lib/log/disk/ownership.js',
   'lib/log/working-directory.js',
+  'lib/node/8-api/requests/internals.js',
   'lib/node/8-api/requests/requests.js',
   'lib/node/3-apply-writes/apply/apply-backlog.js',
 ]);
