@@ -38,7 +38,7 @@ t.test('the welcome has the content described in PROTOCOL.md', async (t) => {
   node.setLeader({ id: 2, address: '127.0.0.1:9' });
   t.match((await client.frame(2)).value, { leader: { id: 2, address: '127.0.0.1:9' } });
   node.setLeader(null);
-  t.strictSame((await client.frame(3)).value, { leader: null, levels: {} });
+  t.strictSame((await client.frame(3)).value, { leader: null, levels: {}, members: [] });
   t.equal(client.frames[2]!.kind, Kind.leader);
   client.destroy();
 });
@@ -174,9 +174,8 @@ t.test('a full server answers administrative requests and refuses all others', a
   const { node, port, server } = await open(t, { maxConnections: 3, handshakeTimeoutMs: 300 });
   const clients = [1, 2, 3].map(() => new BinaryClient(port));
   for (const client of clients) await client.frame(1);
-  for (const path of ['/healthz', '/readyz', '/v1/status'])
+  for (const path of ['/healthz', '/readyz', '/v1/status', '/metrics'])
     t.equal((await ask(port, path)).status, 200, path);
-  t.equal((await ask(port, '/metrics')).status, 400, 'the stand-in counts nothing, and says so');
   for (const path of ['/sPush', '/v1/stacks/s/push']) {
     const refused = await ask(port, path, { method: 'POST', body: 's,1' });
     t.equal(refused.status, 429);
