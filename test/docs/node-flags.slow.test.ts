@@ -46,7 +46,7 @@ t.test('a client runs under the permission model with these flags, and needs eac
     await using client = await Client.connect({ addresses: ['${cluster.addresses[0]}'], timeoutMs: Number(process.argv[2]) });
     console.log(await client.stack('a').push(1));`,
   );
-  const flags = shown('--allow-net');
+  const flags = shown('node --permission').replace('node --permission ', '');
   t.match(await place.shell(`node --permission ${flags} app.mjs ${PATIENCE_MS}`), { code: 0, stdout: '1\n' });
   for (const one of flags.split(' '))
     t.match(await place.shell(`node --permission ${one} app.mjs 500`), { code: 1 }, `${one} is not enough`);
