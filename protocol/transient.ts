@@ -81,7 +81,8 @@ export function isTransient(error: CodedError): boolean {
   if (fault !== undefined) return fault !== 'program';
   // An error that only adds words or another outcome to its cause has none of the marks of that cause.
   const cause = error.cause as CodedError;
-  return allowsResending(error) || (Error.isError(cause) && cause.code === error.code && isTransient(cause));
+  const isReworded = Error.isError(cause) && cause.code === error.code;
+  return passing.has(error) || (isReworded ? isTransient(cause) : allowsResending(error));
 }
 
 function reassessed<Marked extends CodedError>(error: Marked): Marked {

@@ -49,7 +49,7 @@ export function sqliteMachine({ workDir, schema, commands, queries, upgrades = {
     name: 'sqlite',
     version: 1,
     keeps: [],
-    [Symbol.dispose]: () => work.lock.close(),
+    [Symbol.dispose]: () => work.lock[Symbol.dispose](),
     apply: executor(false),
     query: executor(true),
     features,

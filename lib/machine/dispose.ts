@@ -6,30 +6,31 @@ export const isDisposable = (machine: MaybeDisposable | undefined): boolean =>
   typeof (machine?.[Symbol.asyncDispose] ?? machine?.[Symbol.dispose]) === 'function';
 
 const disposed = new WeakSet<MaybeDisposable>();
-const doNothing = (): void => undefined;
 
 /**
  * Closes `machine`, if it is disposable. Its program may close it as well, and few resources allow that twice. So the
- * methods that have closed it do nothing from now on: those of disposal, and `close` if they have used it.
+ * methods that have closed it only repeat their results from now on: those of disposal, and `close` if they have used it.
  */
 export async function dispose(machine: MaybeDisposable): Promise<void> {
   if (!isDisposable(machine) || disposed.has(machine)) return;
   disposed.add(machine);
   const replace = (name: PropertyKey, value: unknown): boolean =>
-    Reflect.defineProperty(machine, name, { value, configurable: true, writable: true });
+    name in machine && Reflect.defineProperty(machine, name, { value, configurable: true, writable: true });
   const method: () => unknown = (machine[Symbol.asyncDispose] ?? machine[Symbol.dispose])!;
   const close: unknown = Reflect.get(machine, 'close');
-  let hasUsedClose = method === close;
-  if (typeof close === 'function')
-    replace('close', (...args: unknown[]): unknown => {
-      hasUsedClose = true;
-      return Reflect.apply(close, machine, args) as unknown;
-    });
+  let closeLater = close;
+  const closeNow = (...args: unknown[]): unknown => {
+    const result: unknown = Reflect.apply(close as () => unknown, machine, args);
+    closeLater = (): unknown => result;
+    return result;
+  };
+  if (typeof close === 'function') replace('close', closeNow);
   try {
-    await method.call(machine);
+    await (method === close ? closeNow() : method.call(machine));
   } finally {
-    for (const name of [Symbol.dispose, Symbol.asyncDispose]) if (name in machine) replace(name, doNothing);
-    if (typeof close === 'function') replace('close', hasUsedClose ? doNothing : close);
+    replace(Symbol.dispose, () => undefined);
+    replace(Symbol.asyncDispose, () => Promise.resolve());
+    if (typeof close === 'function') replace('close', closeLater);
   }
 }
 

@@ -17,6 +17,7 @@ import { type FaultName, faultNames } from './cluster/nemesis.ts';
 import { errorCodes } from './expected-errors.ts';
 import { checkInvariant, type Replica } from './replica.ts';
 import { failureForException } from './unexpected-exceptions.ts';
+import { closingMachines } from './closing-machines.ts';
 
 /** Options of `simulate`. */
 export interface SimulateOptions<I = unknown, O = unknown, Machine extends StateMachine = StateMachine> {
@@ -119,7 +120,9 @@ export async function simulate<I = unknown, O = unknown, Machine extends StateMa
   let operations = 0;
   let unknown = 0;
   for (let seed = first; seed < first + count; seed++) {
-    const result = await runOne(options, seed);
+    const result = await closingMachines((keep) =>
+      runOne({ ...options, machine: (id) => keep(options.machine(id)) }, seed),
+    );
     simulatedMs += result.virtualMs;
     steps += result.steps;
     operations += result.operations;

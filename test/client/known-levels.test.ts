@@ -12,6 +12,7 @@ import { startOneNode } from '../support/cluster/one-node.ts';
 import { replacing } from '../support/replacing.ts';
 import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 import { startServer } from '../../lib/server.ts';
+import { Client as EngineClient } from '../../lib/engine.ts';
 
 const newest = levelsIn(supportedFeatures(builtInMachine()));
 
@@ -86,6 +87,11 @@ t.test('a stand-in for a node must forward the members that it does not replace'
   t.throws(() => Client.local(partial), refusal);
   t.throws(() => Client.local(partial, { namespace: 'shop' }), refusal);
   await t.rejects(startServer({ node: partial, listen: { port: 0 } }), refusal);
+  t.throws(() => Client.local(new Proxy(node, {})), refusal, 'its methods must be bound');
+  t.throws(() => EngineClient.local(node, { namespace: 'shop' }), {
+    code: 'BAD_OPTION',
+    message: /built-in data types/,
+  });
   await using client = Client.local(replacing<Requests>(node, { maxFrameBytes: 1 << 16 }));
   t.match(await client.rateLimiter('r', { limit: 1, perMs: 60_000 }).take('ann'), { allowed: true });
   await client.topic('news', { durable: false }).publish('hello');

@@ -2,6 +2,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { join } from 'node:path';
 import t from '../support/tap.ts';
 import { Client, combine, RaftNode, StackMachine, type StateMachine, wrapMachine } from '../../lib/index.ts';
+import { simulate } from '../../lib/testing.ts';
+import { until } from '../support/until.ts';
 import { testDir } from '../support/test-dir.ts';
 
 const ignore = (): void => undefined;
@@ -113,10 +115,14 @@ t.test('a failed start closes its own machine, and no other', async (t) => {
 });
 
 t.test('a replica closes the machine of its factory if it cannot start', async (t) => {
-  const machine = new Closing();
   const dataDir = join(import.meta.filename, 'below-a-file');
-  await t.rejects(RaftNode.start({ autopilot: true, voters: 1, dataDir, logger, machine: () => machine }));
-  t.strictSame(machine.events, ['close']);
+  for (const options of [{}, { heartbeatMs: -1 }]) {
+    const machine = new Closing();
+    await t.rejects(
+      RaftNode.start({ autopilot: true, voters: 1, dataDir, logger, machine: () => machine, ...options }),
+    );
+    t.strictSame(machine.events, ['close']);
+  }
 });
 
 t.test('a failure of the node closes the machine', async (t) => {
@@ -138,4 +144,60 @@ t.test('a combined machine closes its members', async (t) => {
   const machine = combine({ name: base.name, base, parts: [] });
   await (await RaftNode.start({ ...alone(testDir(t)), machine })).close();
   t.notOk(base.db.isOpen);
+});
+
+t.test('a later close by the program gets the result of the first', async (t) => {
+  const machine = Object.assign(new StackMachine(), {
+    close: () => Promise.resolve('closed'),
+    [Symbol.asyncDispose]: () => machine.close().then(ignore),
+  });
+  await (await RaftNode.start({ ...alone(testDir(t)), machine })).close();
+  t.equal(await machine.close().then(String), 'closed');
+  await t.resolves(machine[Symbol.asyncDispose]().then(ignore));
+});
+
+t.test("a wrapper's own disposal replaces that of its machine", async (t) => {
+  let closed = 0;
+  const inner: StateMachine = Object.assign(new StackMachine(), { [Symbol.dispose]: () => closed++ });
+  const machine = wrapMachine(inner, { [Symbol.dispose]: () => inner[Symbol.dispose]!() });
+  await (await RaftNode.start({ ...alone(testDir(t)), machine })).close();
+  t.equal(closed, 1);
+});
+
+t.test('the read of a cancelled snapshot ends before the machine is closed', async (t) => {
+  const events: string[] = [];
+  const gate = Promise.withResolvers<null>();
+  const machine: StateMachine = {
+    ...{ name: 'slow', version: 1, apply: () => 0, query: () => 0, restore: () => Promise.resolve() },
+    snapshot: () => ({
+      async *chunks() {
+        events.push('read begins');
+        await gate.promise;
+        events.push('read ends');
+        yield Uint8Array.of(1);
+      },
+      release: () => void events.push('release'),
+    }),
+    [Symbol.dispose]: () => void events.push('dispose'),
+  };
+  const node = await RaftNode.start({ ...alone(testDir(t)), machine });
+  await node.ready();
+  node.takeSnapshot().catch(ignore);
+  await until('the read', () => events.length > 0);
+  const closing = node.close();
+  await until('the cancellation', () => events.includes('release'));
+  // A node that does not wait has closed its machine by now.
+  await Promise.race([closing, new Promise((resolve) => setTimeout(resolve, 200))]);
+  gate.resolve(null);
+  await closing;
+  t.strictSame(events.slice(0, 3), ['read begins', 'release', 'read ends']);
+  t.equal(events.at(-1), 'dispose');
+});
+
+t.test('a simulation closes all of its machines', async (t) => {
+  const made: Closing[] = [];
+  const machine = (): Closing => made[made.push(new Closing()) - 1]!;
+  await simulate({ machine, seeds: 1, step: ({ client }) => client.stack('s').push(1).then(ignore, ignore) });
+  t.ok(made.length >= 3);
+  t.notOk(made.some(({ db }) => db.isOpen));
 });

@@ -1,6 +1,7 @@
 import { messageOf } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { warnProcess } from '../../util/warn-once.ts';
+import { noteAbandoned } from './abandoned-work.ts';
 
 /** A snapshot view. The `release` of a custom state machine may throw, or return a promise that rejects. */
 interface Releasable {
@@ -38,7 +39,7 @@ export function releaseAndWait(
   if (released === undefined) return undefined;
   return new Promise((resolve, reject) => {
     const cancelTimer = runtime.timer(RELEASE_WAIT_MS, () => {
-      released.catch(warnOfFailure);
+      noteAbandoned(released.catch(warnOfFailure));
       resolve(undefined);
     });
     released.finally(cancelTimer).then(resolve, reject);
@@ -48,7 +49,8 @@ export function releaseAndWait(
 /** Releases the views of an operation that has already failed or been cancelled. An error becomes a process warning. */
 export function discardViews(views: readonly (Releasable | null)[]): void {
   try {
-    releaseViews(views)?.catch(warnOfFailure);
+    const released = releaseViews(views);
+    if (released !== undefined) noteAbandoned(released.catch(warnOfFailure));
   } catch (error) {
     warnOfFailure(error);
   }

@@ -2,6 +2,7 @@ import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isBytes } from '../../../protocol/msgpack/encodable.ts';
 import type { SnapshotChunks, SnapshotView } from '../state-machine.ts';
+import { noteAbandoned } from './abandoned-work.ts';
 
 /*
  * Inside the package, a snapshot passes through a chain of synchronous generators that reuse their buffers. This file
@@ -74,10 +75,11 @@ function* checked(chunks: Iterable<unknown>): Chunks {
 
 function* withPlaceholders(source: AsyncIterator<Uint8Array>): Chunks {
   let isFinished = false;
+  let ready: Promise<void> | undefined;
   try {
     for (;;) {
       let outcome = null as PromiseSettledResult<IteratorResult<Uint8Array>> | null;
-      const ready = Promise.allSettled([source.next()]).then(([settled]) => void (outcome = settled));
+      ready = Promise.allSettled([source.next()]).then(([settled]) => void (outcome = settled));
       yield Object.assign(new Uint8Array(0), { [READY]: ready });
       if (outcome === null)
         throw new CordwoodError(
@@ -91,6 +93,6 @@ function* withPlaceholders(source: AsyncIterator<Uint8Array>): Chunks {
     }
   } finally {
     // The snapshot has been abandoned, so an error in the source's cleanup has no recipient.
-    if (!isFinished) Promise.resolve(source.return?.()).catch(() => undefined);
+    if (!isFinished) noteAbandoned(Promise.allSettled([ready, source.return?.()]));
   }
 }

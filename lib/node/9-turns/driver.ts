@@ -24,6 +24,7 @@ import { HOOK_ORDER } from './order.ts';
 import { TurnsLayer } from './layer.ts';
 import { isDisposable } from '../../machine/dispose.ts';
 import { closeMachine } from '../0-base/opened/machine-owner.ts';
+import { abandonedWorkEnded } from '../../machine/shared/abandoned-work.ts';
 
 /**
  * The components of a node, which together execute what the core decides. `Turn` and `PeerEvents` drive them.
@@ -158,7 +159,9 @@ export class Driver extends TurnsLayer implements CommonDeps, LogNews {
       ...(checksFiles ? [() => this.#checkLastFiles()] : []),
       () => this.answerRecorder?.close(),
       () => this.#saveRecentChanges(),
-      ...(isDisposable(this.machine) ? [() => closeMachine(this.machine, this.logger)] : []),
+      ...(isDisposable(this.machine)
+        ? [() => abandonedWorkEnded(this.runtime), () => closeMachine(this.machine, this.logger)]
+        : []),
       // Release the directory only when nothing here can write to it any more.
       () =>
         this.log

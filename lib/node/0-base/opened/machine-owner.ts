@@ -7,11 +7,8 @@ const claimed = new WeakSet<StateMachine>();
 /** The disposable machines that a start has been given. */
 const owned = new WeakSet<StateMachine>();
 
-const usedBefore = (): Error =>
-  badOption(
-    'machine',
-    'holds the state of another node, or of an earlier start: create a new state machine for each start',
-  );
+const refusal = (why: string): Error =>
+  badOption('machine', `${why}: create a new state machine for each start`);
 
 /** Whether a node has this machine, or has left data in it. */
 export function isInUse(machine: StateMachine): boolean {
@@ -25,7 +22,7 @@ export function isInUse(machine: StateMachine): boolean {
  * @throws CordwoodError `BAD_OPTION`
  */
 export function claimMachine(machine: StateMachine): void {
-  if (claimed.has(machine)) throw usedBefore();
+  if (claimed.has(machine)) throw refusal('holds the state of another node, or of an earlier start');
   claimed.add(machine);
 }
 
@@ -53,7 +50,7 @@ export async function startWithMachine<Node>(
   start: () => Promise<Node>,
 ): Promise<Node> {
   if (!isDisposable(machine)) return start();
-  if (owned.has(machine)) throw usedBefore();
+  if (owned.has(machine)) throw refusal('belongs to another node, or was closed after an earlier start');
   owned.add(machine);
   let node: Node | null = null;
   try {

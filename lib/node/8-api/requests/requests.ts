@@ -11,7 +11,7 @@ import { type ChannelInternals, INTERNALS, type ServerInternals } from './intern
 
 /**
  * The interface of a node for a client in its process. `RaftNode` implements it. The client also uses a member that is not
- * public, so a stand-in must forward all that it does not replace to a `RaftNode`, as a `Proxy` does.
+ * public, so a stand-in must forward all that it does not replace to a `RaftNode`, as a `Proxy` that binds the methods does.
  */
 export interface LocalNode {
   readonly id: NodeId;
@@ -76,8 +76,18 @@ export interface Requests extends LocalNode {
 
 const NODE = having('a node', 'submit', 'query', 'detach', 'onRoom', 'onLeader');
 
+function isWhole(node: LocalNode): boolean {
+  try {
+    // A method that is called on the proxy itself finds no private field. Later, that error would end the process.
+    node.onLeader(() => undefined)();
+    return Reflect.get(node, INTERNALS) !== undefined && node.leader !== (undefined as unknown);
+  } catch {
+    return false;
+  }
+}
+
 /** @internal The rule for an option that is a node. A stand-in with only the public members would skip checks, such as quotas. */
 export const WHOLE_NODE: Rule = required({
-  form: 'a RaftNode, or a Proxy that forwards to it all members that it does not replace',
-  fits: (value) => NODE.fits(value) && Reflect.get(value as object, INTERNALS) !== undefined,
+  form: 'a RaftNode, or a Proxy that forwards to it all members that it does not replace, with its methods bound to it',
+  fits: (value) => NODE.fits(value) && isWhole(value as LocalNode),
 });

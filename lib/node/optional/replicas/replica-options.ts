@@ -133,9 +133,12 @@ export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
       'tls',
       'needs the cluster option, because certificates are checked against its addresses',
     );
-  const common = { ...rest, machine: typeof rest.machine === 'function' ? rest.machine() : rest.machine! };
+  return { ...rest, machine: typeof rest.machine === 'function' ? rest.machine() : rest.machine! };
+}
+
+/** Checks the options that a replica passes on to its node, before it touches its volume. */
+export function checkCommonOptions(common: CommonOptions, { cluster, peerAddress }: ReplicaOptions): void {
   resolveOptions({ ...common, id: 1, cluster: cluster ?? ['127.0.0.1:0'] });
   if (peerAddress !== undefined)
     resolveOptions({ ...common, id: 1, cluster: ['a:1', 'b:1'], join: true, peerAddress });
-  return common;
 }

@@ -14,7 +14,12 @@ import { isPlaceholder, knowsAt } from './member-addresses.ts';
 import { noteOfCluster, refuseOtherCluster } from './other-cluster.ts';
 import { findPlacement } from './placement.ts';
 import { type ReplicaHost, systemReplicaHost } from './replica-host.ts';
-import { checkReplicaOptions, type CommonOptions, type ReplicaOptions } from './replica-options.ts';
+import {
+  checkCommonOptions,
+  checkReplicaOptions,
+  type CommonOptions,
+  type ReplicaOptions,
+} from './replica-options.ts';
 import type { SlotClaim } from './slot-claim.ts';
 import { hasData, outlookOf } from './slot-choice.ts';
 import { DYING_MS, type ReplicaDeps, SlotFinder } from './slot-finder.ts';
@@ -58,6 +63,7 @@ async function startInVolume<Node extends Closable>(
   start: (options: NodeOptions) => Promise<Node>,
   host: ReplicaHost,
 ): Promise<Node> {
+  checkCommonOptions(common, options);
   try {
     const volume = new Volume(host.openVolume(options.dataDir), host.own);
     const logger = loggerOf(options.logger, 0);
