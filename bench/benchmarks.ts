@@ -37,6 +37,12 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'pushes, beside etcd, Redis, ZooKeeper and a bare pipeline',
     short: `${MOMENT} --peers=bare --loads=8x1 --heat=0 --log-ahead=0`,
   },
+  'first-seconds': {
+    program: 'first-seconds',
+    measures:
+      'pushes and pops of a new cluster and of a new leader, beside warm nodes and a replicated Redis',
+    short: '--secs=0.1 --rounds=1 --heat=0',
+  },
   objects: {
     program: 'objects',
     measures: 'pushes and pops of objects, beside Redis with JSON',

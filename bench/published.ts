@@ -14,6 +14,7 @@ const FAULTS_BUT_LOSS = Object.keys(FAULTS).filter((name) => name !== 'loss');
  */
 const COMPARISONS: Readonly<Record<string, string>> = {
   stacks: `${VALKEYS} --loads=1x1,16x1,1000x1`,
+  'first-seconds': 'first-seconds',
   objects: 'objects',
   workers: 'workers',
   'large-values': `${VALKEYS} --loads=16x1 --values=262144`,
@@ -45,7 +46,7 @@ npm run bench -- published [options]
   --chart=FILE         also draws the comparison of jobs as an SVG file, such as docs/performance.svg
   --data=DIR           where all data goes
 
-All comparisons together take about 90 minutes, and need an otherwise idle machine. A system that is not installed is left
+All comparisons together take about 95 minutes, and need an otherwise idle machine. A system that is not installed is left
 out, with a line that says so. \`outages\` and \`packet-loss\` need etcd.
 `;
 

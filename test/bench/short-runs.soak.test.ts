@@ -30,6 +30,7 @@ const LACKS: Record<string, string | false> = {
 const SHOWS: Record<string, RegExp> = {
   'large-state':
     /collection[^]*random gets a second +[\d,.]+ {2}at least 10,000[^]*small-jobs[^]*resident memory/,
+  'first-seconds': /^new cluster +1 +[1-9].*\nwarm +1 +[1-9].*\nnew leader +1 +[1-9]/m,
   latency: /^cordwood +\d/m,
   everyday: /longest wait in 3 s, ms +\d/,
   crowd: /^workers +\d/m,
@@ -105,6 +106,28 @@ t.test(
         ['ioredis', 'ioredis+wait', 'cordwood'].map((peer) => [op, peer, true, []]),
       ),
     );
+  },
+);
+
+t.test(
+  'first-seconds compares each phase with a replicated Redis',
+  { skip: installed('redis-server') === null && 'it needs redis-server' },
+  async (t) => {
+    const load = ['--conc=1,4', `--data=${testDir(t)}`];
+    const { code, stdout, stderr } = await bench('first-seconds', '--short', ...load);
+    t.equal(code, 0, stderr);
+    const rows = stdout
+      .split('\n')
+      .filter((line) => / [01] of 1$/.test(line))
+      .map((line) => line.replaceAll(',', '').split(/ {2,}/));
+    t.strictSame(
+      rows.map(([phase, inFlight]) => [phase, inFlight]),
+      ['1', '4'].flatMap((inFlight) =>
+        ['new cluster', 'warm', 'new leader'].map((phase) => [phase, inFlight]),
+      ),
+    );
+    for (const [, , ours, , peer, ratio] of rows) t.equal(ratio, (Number(ours) / Number(peer)).toFixed(2));
+    t.match(stdout, /with 2 replicas[^]*SMOKE TEST/);
   },
 );
 
