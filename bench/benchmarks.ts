@@ -34,8 +34,8 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   },
   peers: {
     program: 'peers',
-    measures: 'pushes, beside etcd, Redis, ZooKeeper and a bare pipeline',
-    short: `${MOMENT} --peers=bare --loads=8x1 --heat=0 --log-ahead=0`,
+    measures: 'pushes, beside etcd, Redis, ZooKeeper, and the least that Node can do',
+    short: `${MOMENT} --peers=floor --loads=8x1 --heat=0 --log-ahead=0`,
   },
   'first-seconds': {
     program: 'first-seconds',

@@ -4,7 +4,7 @@
  * with a line that says so.
  */
 import path from 'node:path';
-import { measureBare } from './bare-pipeline.ts';
+import { startFloor } from './floor/floor.ts';
 import { startAntietcd } from './peers/stores/antietcd.ts';
 import { type Absent, type Contestant, present } from './peers/contestant.ts';
 import { startEtcd } from './peers/stores/etcd.ts';
@@ -26,7 +26,7 @@ import { scratchDirectory } from './support/scratch-directory.ts';
 const USAGE = `
 npm run bench -- peers [options]
 
-  --peers=etcd,redis,redis+wait,zookeeper,bare   who takes part beside Cordwood; only when named:
+  --peers=etcd,redis,redis+wait,zookeeper,floor   who takes part beside Cordwood; only when named:
                        ioredis (Redis or Valkey through ioredis with auto-pipelining; push, mixed and top),
                        ioredis+wait (the same with two replicas, and WAIT 1 after each pipeline),
                        ioredis+wait+tls (the same with TLS and a password),
@@ -36,18 +36,18 @@ npm run bench -- peers [options]
   --ops=push           push; many (Cordwood's pushes are handed over together);
                        top (etcd: linearizable get; Redis: LINDEX);
                        beside etcd alone: put, get;
-                       beside ioredis and cordwood+tls alone: mixed (pushes and pops in turn)
+                       beside ioredis, cordwood+tls and floor alone: mixed (pushes and pops in turn)
   --values=64          bytes of a value
 ${METHOD_USAGE}
   --warm=1             seconds of load before each window
   --log-ahead=512      MiB of room that Cordwood's nodes make ready ahead of their logs; 0: their default
-  --plain-client       runs the clients of Cordwood and ioredis with the default memory settings of Node
+  --plain-client       runs the clients of Cordwood, ioredis and the floor with the default memory settings of Node
   --data=DIR           where all data goes
   --json               a line of JSON for each point in place of the tables
 `;
 
 const args = new Arguments(USAGE, {
-  peers: 'etcd,redis,redis+wait,zookeeper,bare',
+  peers: 'etcd,redis,redis+wait,zookeeper,floor',
   loads: '1x1,256x1,256x16,256x256,1000x1,10000x1',
   ops: 'push',
   values: '64',
@@ -141,21 +141,11 @@ function invite(name: string): Promise<Contestant | Absent> {
       return startAntietcd(path.join(directory, name), disk, false);
     case 'antietcd+interval':
       return startAntietcd(path.join(directory, name), disk, true);
-    case 'bare':
-      return Promise.resolve(bare());
+    case 'floor':
+      return startFloor(path.join(directory, name), disk, args.flag('plain-client'));
     default:
       return Promise.resolve({ name, why: 'nobody here knows it' });
   }
-}
-
-function bare(): Contestant {
-  return {
-    name: 'bare',
-    terms: 'what Node can do at best: 3 processes, fsync on two before each acknowledgement, nothing else',
-    measure: (spec) =>
-      spec.operation === 'push' ? measureBare(directory, disk, spec) : Promise.resolve(null),
-    stop: () => Promise.resolve(),
-  };
 }
 
 async function ours(name: string): Promise<Contestant> {

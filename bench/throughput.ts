@@ -6,7 +6,8 @@
  * distinct, and a final check finds every acknowledged one exactly once.
  */
 import { writeFileSync } from 'node:fs';
-import { measureBare } from './bare-pipeline.ts';
+import path from 'node:path';
+import { fitsFloor, startFloor } from './floor/floor.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
 import { throughputChart } from './support/report/chart.ts';
@@ -45,7 +46,7 @@ npm run bench -- throughput [options]
   --log-ahead=512        MiB of room made ready ahead of each node's log before anything is measured
   --procs=1              processes that make the load
   --rounds=1             passes over all of it; the table shows medians
-  --ceiling              beside it, interleaved, a bare pipeline without elections, sessions or names
+  --ceiling              beside it, interleaved, the floor: no elections, sessions or names (push and mixed)
   --chart=FILE           an SVG chart of throughput and latency
   --data=DIR             where the nodes' data goes; it must lie on a real disk (default: temporary files)
   --client-tls           beside it, interleaved, the same load over TLS, and the ratios
@@ -134,13 +135,16 @@ async function run(): Promise<Point[]> {
     ...args.list('load-flags'),
     ...(profile === '' ? [] : ['--cpu-prof', '--cpu-prof-dir', `${profile}/load`]),
   ]);
+  await using floor = args.flag('ceiling')
+    ? await startFloor(path.join(directory, 'floor'), disk, false)
+    : null;
   progress.step('warming up', args.number('heat'));
   await heat(cluster, loaders, args.number('heat'));
   for (let i = 0; i < rounds * specs.length; i++) {
     const spec = specs[i % specs.length]!;
-    if (hasCeiling(spec)) {
-      progress.step(`bare pipeline, ${spec.outstanding} in flight`, secondsOf(spec));
-      add(await measureBare(directory, disk, spec));
+    if (floor !== null && fitsFloor(spec)) {
+      progress.step(`floor: ${spec.operation}, ${spec.outstanding} in flight`, secondsOf(spec));
+      add((await floor.measure(spec))!);
     }
     const way = spec.isEncrypted === true ? ' over TLS' : '';
     progress.step(`${spec.operation}, ${spec.outstanding} in flight${way}`, secondsOf(spec));
@@ -156,8 +160,8 @@ function secondsOf({ warmS, measureS }: PointSpec): number {
   return warmS + measureS;
 }
 
-function hasCeiling({ operation, ratePerS, isEncrypted }: PointSpec): boolean {
-  return args.flag('ceiling') && operation === 'push' && ratePerS === 0 && isEncrypted !== true;
+function hasCeiling(spec: PointSpec): boolean {
+  return args.flag('ceiling') && fitsFloor(spec);
 }
 
 function matrix(): PointSpec[] {

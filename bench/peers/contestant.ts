@@ -77,15 +77,19 @@ export class LoadTimer {
 export class Meter {
   readonly #disk: DiskCounters;
   readonly #pids: readonly number[];
+  readonly #leaderAt: number;
   #usages: ReturnType<typeof usageOf>;
   #counts: ReturnType<DiskCounters['read']> = null;
   #cpuMs = 0;
+  #leaderCpuMs = 0;
   #writtenBytes = 0;
   #flushes = 0;
 
-  constructor(disk: DiskCounters, pids: readonly number[]) {
+  /** Without `leaderPid`, the leader's CPU time is reported as 0. */
+  constructor(disk: DiskCounters, pids: readonly number[], leaderPid = 0) {
     this.#disk = disk;
     this.#pids = pids;
+    this.#leaderAt = pids.indexOf(leaderPid);
     this.#usages = usageOf(pids);
     resetPeak(pids);
   }
@@ -98,6 +102,8 @@ export class Meter {
   end(): void {
     const now = usageOf(this.#pids);
     this.#cpuMs = sumCpuMs(now) - sumCpuMs(this.#usages);
+    if (this.#leaderAt >= 0)
+      this.#leaderCpuMs = now[this.#leaderAt]!.cpuMs - this.#usages[this.#leaderAt]!.cpuMs;
     this.#usages = now;
     const counts = this.#disk.read();
     this.#writtenBytes = (counts?.writtenBytes ?? 0) - (this.#counts?.writtenBytes ?? 0);
@@ -122,7 +128,7 @@ export class Meter {
       p999_ms: round(load.p999Ms, 3),
       max_ms: round(load.maxMs, 3),
       servers_cpu_us_per_op: perOp(this.#cpuMs * 1000, 2),
-      leader_cpu_us_per_op: 0,
+      leader_cpu_us_per_op: perOp(this.#leaderCpuMs * 1000, 2),
       client_cpu_us_per_op: perOp(load.cpuMs * 1000, 2),
       device_bytes_per_op: counted ? perOp(this.#writtenBytes, 0) : null,
       flush_per_op: counted ? perOp(this.#flushes, 4) : null,

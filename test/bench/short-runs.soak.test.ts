@@ -82,6 +82,29 @@ t.test('throughput with and without TLS, and its chart', async (t) => {
   t.match(readFileSync(chart, 'utf8'), /^<svg /);
 });
 
+t.test('the floor keeps small and large values, also on several connections', async (t) => {
+  const load = ['--ceiling', '--ops=push,mixed,top', '--values=64,300000', '--conns=1,3', '--json'];
+  const { code, stdout, stderr } = await bench('throughput', '--short', ...load, `--data=${testDir(t)}`);
+  t.equal(code, 0, stderr);
+  const points = stdout
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line) as Point)
+    .filter(({ peer }) => peer === 'floor');
+  t.strictSame(
+    points.map(({ op, value_bytes, connections, verified, faults }) => [
+      op,
+      value_bytes,
+      connections,
+      verified > 0,
+      faults,
+    ]),
+    ['push', 'mixed'].flatMap((op) =>
+      [64, 300_000].flatMap((bytes) => [1, 3].map((connections) => [op, bytes, connections, true, []])),
+    ),
+  );
+});
+
 t.test('zones reports calls at the leader in round trips', { skip: LACKS['zones']! }, async (t) => {
   const load = ['--callers=leader', '--ops=put,get', '--trip-ms=10', '--sync-ms=0'];
   const { code, stdout, stderr } = await bench('zones', '--short', ...load, `--data=${testDir(t)}`);
