@@ -80,7 +80,8 @@ function isWhole(node: LocalNode): boolean {
   try {
     // A method that is called on the proxy itself finds no private field. Later, that error would end the process.
     node.onLeader(() => undefined)();
-    return Reflect.get(node, INTERNALS) !== undefined && node.leader !== (undefined as unknown);
+    const { [INTERNALS]: internals, leader } = node as Partial<LocalNode>;
+    return internals !== undefined && leader !== undefined;
   } catch {
     return false;
   }

@@ -52,7 +52,7 @@ async function clusterAt(level: number, code: Code): Promise<Cluster> {
     leader.core.proposeFeatures(withFeatures(leader.core.config.features ?? [], [engineFeature(level)])),
   );
   await cluster.roles();
-  t.equal(engineLevelIn(leader.core.config.features!), level);
+  t.equal(engineLevelIn(leader.core.config.features), level);
   return cluster;
 }
 
