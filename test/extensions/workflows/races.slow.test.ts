@@ -408,6 +408,13 @@ t.test(
         await run.sleep('settle', DAY_MS);
         return run.continueAsNew(++replays);
       },
+      'a loser with a numbered step, like the one in the input': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const stopped = async (): Promise<unknown> => [await run.waitFor('stop'), await run.uuid()];
+        await first(stopped(), Promise.resolve());
+        await run.sleep('settle', DAY_MS);
+        return run.continueAsNew(await run.uuid());
+      },
       'plain, in a helper': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         await first(
@@ -460,6 +467,70 @@ t.test('events that the next input depends on are received, also in long rounds'
   await clock.advance(2 * DAY_MS);
   t.strictSame(errors, []);
   t.strictSame(await flow.result(id), ['large', [1, 2, 3], null]);
+});
+
+t.test('events that the code has provably used neither hold the run nor come again', async (t) => {
+  const settle = (run: WorkflowRun): Promise<unknown> => run.sleep('settle', DAY_MS);
+  const codes: Record<string, [events: number, code: (run: WorkflowRun) => Promise<unknown>]> = {
+    'a flag, and then a step': [
+      1,
+      async (run) => {
+        const got: unknown[] = [];
+        void run.waitFor('e').then((value) => got.push(value));
+        await settle(run);
+        if (got.length > 0) await run.step('use', () => 0);
+      },
+    ],
+    'a callback, and a second await': [
+      1,
+      async (run) => {
+        const got: unknown[] = [];
+        const wait = run.waitFor('e');
+        void wait.then((value) => got.push(value));
+        await settle(run);
+        if (got.length > 0) await wait;
+      },
+    ],
+    'more items of a map than replays': [
+      300,
+      (run) => run.map(Array(300).keys(), async (i) => run.waitForAny(`item ${i}`, ['e'])),
+    ],
+  };
+  for (const [name, [events, code]] of Object.entries(codes)) {
+    const flow = client.workflow(`used ${name}`, async (run, isLast: boolean) => {
+      if (isLast) return (await run.waitForAny('rest', ['e'], { timeoutMs: 0 })) ?? 'no event';
+      await code(run);
+      return run.continueAsNew(true);
+    });
+    const id = await flow.start(false);
+    for (let i = 0; i < events; i++) await flow.send(id, 'e', i);
+    const { errors } = working(t, flow);
+    if (events === 1) {
+      await parked(flow);
+      await clock.advance(2 * DAY_MS);
+    }
+    t.equal(await flow.result(id), 'no event', name);
+    t.strictSame(errors, [], name);
+  }
+});
+
+t.test('the replay without an event leaves no failure of a step unhandled', async (t) => {
+  const flow = client.workflow('caught late', async (run, isLast: boolean) => {
+    if (isLast) return run.waitFor('stop');
+    const mail = (async () => {
+      await run.sleep('first', DAY_MS);
+      await run.step('mail', () => Promise.reject(new UnrecoverableError('no mail')));
+    })();
+    await run.waitFor('stop');
+    await mail.catch(() => undefined);
+    return run.continueAsNew(true);
+  });
+  const id = await flow.start(false);
+  await flow.send(id, 'stop', 'too dear');
+  working(t, flow);
+  await parked(flow);
+  await clock.advance(2 * DAY_MS);
+  t.match(await heldFor(flow, id), /nothing proves that it has used the event/);
 });
 
 t.test('resuming another hold does not pass a doubtful event on', async (t) => {

@@ -12,7 +12,7 @@ const QUERY = { isQuery: true, footprint: noFootprint } as const;
 
 export const LOCK_TRAITS: TraitsTable<LockTable, LockCommand, Names> = traitsTable(LockOp, Locks, {
   acquire: {
-    // A waiter renews its claim with this command. A first claim is ordered, and so still follows its client's writes.
+    // A waiter renews its claim with this command. With a session, a first claim still follows its client's writes.
     footprint: () => RENEWAL_FOOTPRINT,
     reads: (table, command, _bytes, runTime) => readAcquisition(table, command, runTime),
     spaceUse(_table, { reader }) {

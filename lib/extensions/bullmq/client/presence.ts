@@ -51,8 +51,13 @@ export class Presence {
     if (this.#left.signal.aborted || (isListed === true && systemRuntime.now() < this.#renewAtMs)) return;
     this.#renewAtMs = 0;
     const forMs = isListed === null ? Listing.briefMs : Listing.longMs;
-    // A renewal has no order with other writes, so the signal keeps it from following `leave`.
-    const last = await this.#announce(forMs, { timeoutMs: Listing.reportMs, signal, isRenewal: true });
+    // It overtakes other writes, so the signal keeps it from following `leave`.
+    const last = await this.#announce(forMs, {
+      timeoutMs: Listing.reportMs,
+      signal,
+      isUnordered: true,
+      isUpkeep: true,
+    });
     if (last !== null && isListed !== null) this.#renewAtMs = systemRuntime.now() + forMs / 2;
   }
 

@@ -1,9 +1,14 @@
 import { callback, checkOptions, required, wholeNumber } from '../../../../util/check-options.ts';
 import type { RunMapOptions } from '../../types.ts';
 import { isIntended } from '../replay/hold.ts';
+import type { Replay } from '../replay/replay.ts';
 
 /** See `RunSteps.map`. Results reach the code in a stored order, so each replay begins the items in the same order too. */
-export async function mapItems(items: Iterable<unknown>, rest: readonly unknown[]): Promise<unknown[]> {
+export async function mapItems(
+  items: Iterable<unknown>,
+  rest: readonly unknown[],
+  replay: Pick<Replay, 'lastOrder' | 'unread'>,
+): Promise<unknown[]> {
   const [work, options = {}] = (typeof rest[0] === 'function' ? rest : [rest[1], rest[0]]) as [
     (item: unknown, index: number) => unknown,
     RunMapOptions?,
@@ -15,7 +20,7 @@ export async function mapItems(items: Iterable<unknown>, rest: readonly unknown[
   const failures: unknown[] = [];
   let next = 0;
   let hasBug = false;
-  const takeItems = async (): Promise<void> => {
+  const takeItems = async (): Promise<number> => {
     while (next < all.length && failures.length === 0 && !hasBug) {
       const index = next++;
       try {
@@ -27,8 +32,12 @@ export async function mapItems(items: Iterable<unknown>, rest: readonly unknown[
         failures.push(error);
       }
     }
+    return replay.lastOrder;
   };
-  await Promise.all(Array.from({ length: Math.min(options.concurrency ?? Infinity, all.length) }, takeItems));
+  const lastOrders = await Promise.all(
+    Array.from({ length: Math.min(options.concurrency ?? Infinity, all.length) }, takeItems),
+  );
+  replay.unread.noteJoin(replay.lastOrder, lastOrders);
   if (failures.length > 0) throw failures[0];
   return results;
 }

@@ -173,7 +173,7 @@ class Run {
   }
 
   map(items: Iterable<unknown>, ...rest: unknown[]): Promise<unknown[]> {
-    return mapItems(items, rest);
+    return mapItems(items, rest, this.#replay);
   }
 
   now(name?: string, options?: StepChange): Promise<unknown> {

@@ -3,19 +3,25 @@ import type { Execution } from '../execution/execution.ts';
 import { runDry } from '../execution/run-dry.ts';
 import type { Ending } from '../replay/ending.ts';
 import { doubtfulEvents } from '../replay/hold.ts';
-import { ReplayWithout } from '../replay/replay-without.ts';
+import { ReplayWithout, type Withheld } from '../replay/replay-without.ts';
 import { StoredRun } from '../replay/stored-run.ts';
 import type { Step } from '../steps/step.ts';
 import { asCarried } from '../steps/unread-events.ts';
 
 type Continued = Extract<Ending, { kind: 'continued' }>;
 
+interface Replayed {
+  readonly ending: Ending;
+  /** Whether the code has left out a step that had led to `continueAsNew`. */
+  readonly skipsNeeded: boolean;
+}
+
 /** Each replay reads the whole journal. The events beyond this number stay in doubt. */
 const MAX_REPLAYS = 256;
 
 /**
- * Decides what `continueAsNew` does with the events that the round has taken. An event counts as received only if the call, or its
- * input, depends on it. One that no code has seen passes to the next round. Any other holds the run, because nothing tells a
+ * Decides what `continueAsNew` does with the events that the round has taken. An event counts as received only if the call, its input
+ * or a step that has led to the call depends on it, or if the code says so by reading its promise again. One that no code has seen passes to the next round. Any other holds the run, because nothing tells a
  * callback that has used an event from one that has passed it to a race that was over.
  */
 export async function carryEvents(execution: Execution, ending: Continued): Promise<Ending> {
@@ -30,19 +36,24 @@ export async function carryEvents(execution: Execution, ending: Continued): Prom
 /** Most events have led to the call directly. For the others, such as those of a `Promise.all`, a replay without the event decides. */
 async function findDoubtful(execution: Execution, { input }: Continued, seen: Step[]): Promise<Step[]> {
   const { definition, journal, unread } = execution;
-  const replay = async (withheld?: string): Promise<Ending | undefined> => {
+  const replay = async (withheld?: Withheld): Promise<Replayed | undefined> => {
     const stored = await journal.retryCall(() => StoredRun.read(journal.store, journal.id));
-    return stored && runDry(new ReplayWithout(definition, stored, withheld));
+    if (stored === undefined) return undefined;
+    const ending = await runDry(new ReplayWithout(definition, stored, withheld));
+    // A replay removes the records of the steps that it begins.
+    return { ending, skipsNeeded: unread.needsAny(stored.records.values()) };
   };
-  let whole: Promise<Ending | undefined> | undefined;
-  const dependsOn = async ({ place }: Step): Promise<boolean> => {
-    const without = await replay(place);
-    if (without === undefined || without.kind === 'held') return false;
-    if (without.kind === 'continued' && isDeepStrictEqual(without.input, input)) return false;
+  const isAsBefore = ({ ending, skipsNeeded }: Replayed): boolean =>
+    ending.kind === 'continued' && !skipsNeeded && isDeepStrictEqual(ending.input, input);
+  let whole: Promise<Replayed | undefined> | undefined;
+  const dependsOn = async ({ place, record }: Step): Promise<boolean> => {
+    const order = record!.order!;
+    const without = await replay({ place, order, followers: unread.followersOf(order) });
+    if (without === undefined || without.ending.kind === 'held' || isAsBefore(without)) return false;
     // The difference proves nothing if a replay with the event has it too, as when the input contains the time.
     const control = await (whole ??= replay());
-    if (control?.kind !== 'continued') return false;
-    return without.kind !== 'continued' || isDeepStrictEqual(control.input, input);
+    if (control?.ending.kind !== 'continued' || control.skipsNeeded) return false;
+    return without.ending.kind !== 'continued' || without.skipsNeeded || isAsBefore(control);
   };
   let replays = 0;
   // The latest come first, because each one that is needed settles those that have led to it.

@@ -139,9 +139,9 @@ export function unawaited(place: string): HoldCause {
 
 export function doubtfulEvents(places: readonly string[]): HoldCause {
   const reason =
-    `the code calls continueAsNew, but does not depend on the event of ${describePlaces(places)}, which may only have reached the ` +
-    'loser of a race. Resume the run to pass the event to the next round. To prevent this hold, start the wait inside a branch of ' +
-    'run.race. If the code has used the event, await the promise of waitFor again before continueAsNew';
+    `the code calls continueAsNew, but nothing proves that it has used the event of ${describePlaces(places)}, which may only have reached the ` +
+    'loser of a race. If it has, do not resume the run, because the next round would get the event again: deploy code that awaits ' +
+    'the promise of waitFor a second time once the event has come. Otherwise, resume the run, and start such waits inside a branch of run.race';
   return {
     kind: 'held',
     reason,

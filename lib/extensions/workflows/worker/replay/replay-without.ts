@@ -1,14 +1,45 @@
 import type { Definition } from '../../client/definition.ts';
+import type { StepRecord } from '../../layout.ts';
+import type { Step } from '../steps/step.ts';
 import { DryRun } from './dry-run.ts';
 import type { Ending } from './ending.ts';
 import type { StoredRun } from './stored-run.ts';
 
-/** A dry run in which one wait never ends. It shows what the code does without that event, and ends as `parked` if it is blocked. */
+/** An event to leave out. */
+export interface Withheld {
+  /** The place of its wait. */
+  readonly place: string;
+  readonly order: number;
+  /** The places of the steps that the code began because of it. */
+  readonly followers: ReadonlySet<string>;
+}
+
+const PROVES_NOTHING: Ending = { kind: 'held', reason: 'the replay without the event proves nothing' };
+
+/**
+ * A dry run in which one wait never ends. It shows what the code does without that event: it ends as `parked` if the code is
+ * blocked, and as `held` if it cannot tell.
+ */
 export class ReplayWithout extends DryRun {
-  /** @param place that of the wait; undefined to withhold nothing */
-  constructor(definition: Definition, stored: StoredRun, place: string | undefined) {
+  readonly #withheld: Withheld | undefined;
+
+  /** @param withheld undefined to withhold nothing */
+  constructor(definition: Definition, stored: StoredRun, withheld: Withheld | undefined) {
     super(definition, stored);
-    this.withheld = place;
+    this.#withheld = withheld;
+  }
+
+  /** Steps without a name are numbered, so other code may take the place of one that is left out, and get its result. */
+  protected override noteBegun(step: Step): void {
+    if (this.#withheld?.followers.has(step.place) === true) this.end(PROVES_NOTHING);
+  }
+
+  protected override handsOver({ place }: Step, { state, order }: StepRecord): boolean {
+    const withheld = this.#withheld;
+    if (withheld === undefined) return true;
+    // The code may catch this failure only once it has the event. The unhandled rejection would end the worker's process.
+    if (state === 'failed' && order! > withheld.order) this.end(PROVES_NOTHING);
+    return place !== withheld.place && this.ending === undefined;
   }
 
   /** The code may leave out the steps that followed from the event. */

@@ -75,8 +75,6 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   protected ending: Ending | undefined;
   protected isOver = false;
   protected isTurnDue = false;
-  /** The place of a step whose result the code never gets. */
-  protected withheld: string | undefined;
   readonly #added: AddedSteps;
   /** The steps and children whose results the code has not received yet. */
   readonly #open = new Set<Step>();
@@ -176,7 +174,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       this.#open.delete(step);
       this.names.close(step);
       this.unread.noteResult(step, ended);
-      if (place !== this.withheld) settle(ended);
+      if (this.handsOver(step, ended)) settle(ended);
     };
     const after =
       this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
@@ -195,6 +193,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     };
     branch?.add(place, step);
     this.#added.noteBegin(kind, step);
+    this.noteBegun(step);
     if (kind === 'step' || kind === 'child') this.#open.add(step);
     if (kind !== 'event') this.#timeouts.length = 0;
     journal.records.delete(place);
@@ -207,6 +206,20 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       this.admit(step, added === call.added ? call : { ...call, added });
     }
     return events === undefined ? promise : (this.unread.watch(step, promise) as Promise<Result>);
+  }
+
+  /** The order of the result that the code has received last. */
+  get lastOrder(): number {
+    return this.#lastOrder;
+  }
+
+  protected noteBegun(step: Step): void {
+    this.unread.noteBegun(step);
+  }
+
+  /** Whether the code gets this result. */
+  protected handsOver(_step: Step, _ended: StepRecord): boolean {
+    return true;
   }
 
   #checkOrder(place: string, record: StepRecord | undefined): HoldCause | undefined {

@@ -8,6 +8,8 @@ interface Wait {
   /** The branches that have awaited it, or have given it a callback. Undefined stands for code outside of all races. */
   readonly readers: Set<Branch | undefined>;
   isHandedOver: boolean;
+  /** Whether the code has read it once more after its event had come, by which it declares that it has used the event. */
+  isConfirmed?: true;
 }
 
 /** A promise that records who reads it. Unlike with a plain one, `await` calls its `then`. */
@@ -39,6 +41,8 @@ class WaitPromise extends Promise<unknown> {
     // A `catch` gets no event, and only passes it on.
     if (typeof onDone !== 'function')
       return new WaitPromise(next, this.#wait, this.#branches) as Promise<Done | Failed>;
+    if (this.#wait.isHandedOver && reader === undefined && this.#wait.readers.size > 0)
+      this.#wait.isConfirmed = true;
     this.#wait.readers.add(reader);
     return next;
   }
@@ -53,6 +57,10 @@ export class UnreadEvents {
   readonly #waits = new Map<Step, Wait>();
   /** By the order of a result: the order of the result in whose turn the code began that step. */
   readonly #causes = new Map<number, number>();
+  /** By the order of a result: the last results of the items of each `run.map` that ended in its turn. */
+  readonly #joined = new Map<number, number[]>();
+  /** By the order of a result: the steps that the code began in its turn. */
+  readonly #effects = new Map<number, Step[]>();
   /** The orders of the results that have led to `continueAsNew`. */
   readonly #needed = new Set<number>();
 
@@ -67,6 +75,28 @@ export class UnreadEvents {
     return new WaitPromise(result, wait, this.#branches);
   }
 
+  noteBegun(step: Step): void {
+    const begun = this.#effects.get(step.after);
+    if (begun === undefined) this.#effects.set(step.after, [step]);
+    else begun.push(step);
+  }
+
+  /** Records that the code has continued in the turn of the result `order` only because it also had all of `others`. */
+  noteJoin(order: number, others: readonly number[]): void {
+    this.#joined.set(order, [...(this.#joined.get(order) ?? []), ...others]);
+  }
+
+  /** Returns the places of the steps that the code began because of the result with this order. */
+  followersOf(order: number): Set<string> {
+    const [orders, places] = [new Set([order]), new Set<string>()];
+    for (const at of orders)
+      for (const { place, record } of this.#effects.get(at) ?? []) {
+        places.add(place);
+        if (record?.order !== undefined) orders.add(record.order);
+      }
+    return places;
+  }
+
   noteResult(step: Step, { order, winner }: StepRecord): void {
     const wait = this.#waits.get(step);
     if (wait !== undefined) wait.isHandedOver = true;
@@ -76,12 +106,22 @@ export class UnreadEvents {
 
   /** Records that the result with this order has led to `continueAsNew`, and so have the results that led to its step. */
   noteNeeded(order: number): void {
-    for (let at = order; at > 0 && !this.#needed.has(at); at = this.#causes.get(at) ?? 0)
+    const open = [order];
+    for (const at of open) {
+      if (at === 0 || this.#needed.has(at)) continue;
       this.#needed.add(at);
+      open.push(this.#causes.get(at) ?? 0);
+      for (const other of this.#joined.get(at) ?? []) open.push(other);
+    }
   }
 
-  isNeeded({ record }: Step): boolean {
-    return this.#needed.has(record!.order!);
+  isNeeded(step: Step): boolean {
+    return this.#needed.has(step.record!.order!) || this.#waits.get(step)?.isConfirmed === true;
+  }
+
+  /** Whether one of these results has led to `continueAsNew`. */
+  needsAny(records: Iterable<StepRecord>): boolean {
+    return [...records].some(({ order }) => this.#needed.has(order!));
   }
 
   /** Returns the waits whose events some code has seen, and the others. A branch keeps what it had received before it lost. */
