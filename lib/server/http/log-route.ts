@@ -16,6 +16,7 @@ import type { Route } from '../routes/http-routes.ts';
 import { refuseStray } from '../routes/request-fields.ts';
 import { compareLabels } from '../../../protocol/cluster-label.ts';
 import { INTERNALS } from '../../node/8-api/requests/internals.ts';
+import { labelOfNode } from '../node-label.ts';
 
 const PARAMETERS = ['node', 'from', 'limit'];
 const CLIENT_PORT_TIMEOUT_MS = 1_500;
@@ -105,7 +106,7 @@ async function askClientPort(
       chunks.push(chunk);
     }
     const report = JSON.parse(Buffer.concat(chunks).toString()) as NodeLog;
-    return report.id === id && compareLabels(node, report) === 'same' ? report : null;
+    return report.id === id && compareLabels(labelOfNode(node), report) === 'same' ? report : null;
   } catch {
     return signal.aborted ? missingLog(id, 'silent') : null;
   }

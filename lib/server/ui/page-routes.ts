@@ -4,6 +4,8 @@ import { errorReply, type Reply } from '../routes/http-reply.ts';
 import type { Request } from '../routes/http-request.ts';
 import type { Route } from '../routes/http-routes.ts';
 import type { PageFile } from './page-files.ts';
+import type { LocalNode } from '../../node/8-api/requests/requests.ts';
+import { labelOfNode } from '../node-label.ts';
 
 /** The path of the dashboard. */
 const PAGE_PATH = '/ui/';
@@ -37,7 +39,7 @@ const HEADERS = {
 };
 
 /** The files of the dashboard. They are open to everybody, because they contain nothing about the cluster. */
-export function pageFileRoutes(files: ReadonlyMap<string, PageFile>, node: ClusterLabel): Route[] {
+export function pageFileRoutes(files: ReadonlyMap<string, PageFile>, node: LocalNode): Route[] {
   const get = (path: string, handle: Route['handle']): Route => ({
     method: 'GET',
     path,
@@ -48,7 +50,10 @@ export function pageFileRoutes(files: ReadonlyMap<string, PageFile>, node: Clust
     fileReply(files.get(request.segments.slice(1).join('/')), request);
   return [
     get('/ui', () => toPage('ui/')),
-    get(PAGE_PATH, (request) => otherCluster(node, request) ?? fileReply(files.get('index.html'), request)),
+    get(
+      PAGE_PATH,
+      (request) => otherCluster(labelOfNode(node), request) ?? fileReply(files.get('index.html'), request),
+    ),
     ...FILE_PATHS.map((path) => get(path, file)),
   ];
 }

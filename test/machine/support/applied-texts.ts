@@ -8,7 +8,7 @@ import { Status } from '../../../protocol/constants.ts';
 
 /** The code that runs in `apply`. A defined machine writes the message of any error that its command throws. */
 const APPLIED =
-  /^(lib\/(data|extensions)\/\w+\/state\/|lib\/data\/queues\/recurrence\/|lib\/machine\/(combined|defined|sessions|shared|faults\/command-error|state-machine)|lib\/bytes\/(keyed\/|[\w-]+\.ts)|lib\/operations\/table-part|protocol\/(msgpack\/|namespaces|operations\/fields))/;
+  /^(lib\/(data|extensions)\/\w+\/state\/|lib\/data\/queues\/recurrence\/|lib\/machine\/(combined|defined|sessions|shared|faults\/command-error|state-machine)|lib\/bytes\/(keyed\/|[\w-]+\.ts)|lib\/operations\/table-part|protocol\/(msgpack\/|namespaces|total-limits|operations\/fields))/;
 /** These files only read responses, or save and restore the state. */
 const NOT_APPLIED = /(snapshot[\w-]*|shared\/(answer-value|operation-codec|refusals))\.ts$/;
 /** These calls report a wrong option, warn, or stop the node, so their texts reach no response. */

@@ -55,7 +55,7 @@ t.test(
     for (let i = 0; i < 100; i++)
       t.equal((await ask(server.port, '/sPush', { body: 'other,1', headers })).status, 200);
     t.ok(slow.frames.length < count, 'the others did not wait until the greedy one was done');
-    t.match((await ask(server.port, '/metrics', { headers })).status, 400, 'this stand-in counts nothing');
+    t.equal((await ask(server.port, '/metrics', { headers })).status, 200);
 
     delete file.users['greedy']!.requestsPerSecond;
     file.write();

@@ -7,7 +7,6 @@ import { startServer, type Server } from '../../../lib/server.ts';
 import type { OverviewMessage } from '../../../lib/server/overview/overview.ts';
 import { until } from '../../support/until.ts';
 import { FAST_ELECTIONS, NodeCluster } from '../../support/cluster/node-cluster.ts';
-import { FakeNode } from '../support/fake-node.ts';
 import { ask } from '../support/http.ts';
 import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
@@ -75,11 +74,4 @@ t.test('the overview does not wake an idle cluster', async (t) => {
     wakes.some((stack) => /admin/i.test(stack)),
     'other queries do',
   );
-});
-
-t.test('a node without an overview answers that it has none', async (t) => {
-  const server = await startServer({ node: new FakeNode(), listen: { port: 0 } });
-  t.teardown(() => server.close());
-  t.equal((await ask(server.port, '/v1/overview')).status, 400);
-  t.equal(await refusal(server, 'show=overview'), 400);
 });

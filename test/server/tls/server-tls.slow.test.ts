@@ -158,7 +158,7 @@ t.test('frames that are written in one turn arrive unchanged', async (t) => {
   await client.frame(1 + leaders.length);
   t.strictSame(
     client.frames.slice(1).map(({ value }) => value),
-    leaders.map((leader) => ({ leader, levels: {} })),
+    leaders.map((leader) => ({ leader, levels: {}, members: [] })),
   );
   client.destroy();
 });
