@@ -12,6 +12,7 @@ import { root } from '../support/root.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { until } from '../support/until.ts';
 import { testDir } from '../support/test-dir.ts';
+import { INTERNALS } from '../../lib/node/8-api/requests/internals.ts';
 
 const client = readDocument('examples/stack_client.py');
 const others = fences('protocol/data-types.md').find(({ language }) => language === 'python');
@@ -75,8 +76,8 @@ for (const label of [{ clusterId: 'another' }, { clusterIdentity: 'theirs' }, { 
     async (t) => {
       const mine = await openServer(t);
       const other = await openServer(t);
-      for (const { node } of [mine, other]) Object.assign(node, { clusterIdentity: 'ours' });
-      Object.assign(other.node, label);
+      for (const { node } of [mine, other]) Object.assign(node[INTERNALS], { clusterIdentity: 'ours' });
+      Object.assign('clusterId' in label ? other.node : other.node[INTERNALS], label);
       const lines = await python(
         mine.port,
         `

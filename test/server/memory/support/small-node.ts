@@ -5,6 +5,7 @@ import type { RequestMemory } from '../../../../lib/server/memory/request-memory
 import { startOneNode } from '../../../support/cluster/one-node.ts';
 import type { Test } from '../../../support/tap.ts';
 import { closeServer, memoryOf } from '../../support/close-server.ts';
+import { INTERNALS } from '../../../../lib/node/8-api/requests/internals.ts';
 
 export const limits: Partial<ServerLimits> = { commandTimeoutMs: 60_000 };
 
@@ -18,7 +19,8 @@ export async function serveSmallNode(
   t: Test,
   given: Partial<ServerLimits> = {},
 ): Promise<{ node: RaftNode; server: Server; port: number; client: Client; memory: RequestMemory }> {
-  const node = Object.defineProperty(await startOneNode(t), 'memoryLimitBytes', { value: 512 << 20 });
+  const node = await startOneNode(t);
+  Object.defineProperty(node[INTERNALS], 'memoryLimitBytes', { value: 512 << 20 });
   const server = await startServer({ node, listen: { port: 0 }, limits: { ...limits, ...given } });
   t.teardown(() => closeServer(server));
   const client = await Client.connect({ addresses: [server.address], timeoutMs: 60_000 });
