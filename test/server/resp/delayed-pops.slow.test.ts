@@ -7,6 +7,7 @@ import { closeServer } from '../support/close-server.ts';
 import { ask } from '../support/http.ts';
 import { HoldingNode } from '../support/holding-node.ts';
 import { RespClient } from './support/resp-client.ts';
+import { INTERNALS } from '../../../lib/node/8-api/requests/internals.ts';
 
 const TIMEOUT_MS = 1000;
 
@@ -26,9 +27,9 @@ const TAKES: readonly (readonly [commands: string[], replies: RegExp])[] = [
 async function delayTakes(t: Test) {
   const holding = await HoldingNode.start(t);
   const transfer = { advances: true, asked: 0 };
-  const node = new Proxy(holding.node, {
-    get(target, name) {
-      if (name !== 'isAwaitingTransfer') return Reflect.get(target, name) as unknown;
+  const { node } = holding;
+  Object.defineProperty(node[INTERNALS], 'isAwaitingTransfer', {
+    get() {
       transfer.asked++;
       return transfer.advances;
     },
