@@ -1,6 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
 import { hasNodeFlag, YOUNG_GENERATION } from '../../lib/util/node-flags.ts';
-import { watchSpareCpu } from './spare-cpu.ts';
 
 /**
  * How much larger than after the last full collection the heap may grow before V8 runs the next one, in percent of its
@@ -12,20 +11,6 @@ import { watchSpareCpu } from './spare-cpu.ts';
  */
 const GROWTH_PERCENT = 800;
 
-/**
- * How much work a function must do before V8 optimizes it. Most of a node's code runs once in a turn, so with one call at a
- * time and V8's default, it would stay unoptimized for half a minute. On a busy host, however, compiling all that code at
- * once takes more CPU time from the requests than it saves in the first seconds.
- */
-const OPTIMIZE = {
-  soon: '--invocation-count-for-turbofan=500',
-  later: '--invocation-count-for-turbofan=20000',
-};
-/**
- * By this time, a node has applied its log and loaded the modules that its start left out. V8 would otherwise optimize
- * code that never runs again, such as Node's loader of modules.
- */
-const STARTED_MS = 4_000;
 /** In a container with this much memory, V8 allows the young generation 16 MB. */
 const AMPLE_MIB = 1024;
 
@@ -42,7 +27,7 @@ export function fitV8ToLimit(limitMib: number = Infinity): void {
 }
 
 /**
- * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node. A setting is skipped if
+ * Sets how V8 collects garbage in a process that runs nothing but a node. A setting is skipped if
  * the operator has given a related flag.
  *
  * Call this after the program's code has been loaded: if flags differ from those Node was built with, V8 does not use
@@ -50,13 +35,7 @@ export function fitV8ToLimit(limitMib: number = Infinity): void {
  */
 export function tuneV8(): void {
   if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  if (!hasNodeFlag(/invocation-count-for-turbofan/))
-    setTimeout(() => watchSpareCpu(setThreshold), STARTED_MS).unref();
   keepYoungSmall();
-}
-
-function setThreshold(isCpuSpare: boolean): void {
-  setFlagsFromString(isCpuSpare ? OPTIMIZE.soon : OPTIMIZE.later);
 }
 
 /**
