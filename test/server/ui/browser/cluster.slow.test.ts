@@ -114,7 +114,14 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await button('Start again from the top').click();
     await alert.waitFor({ state: 'detached' });
     t.equal(await page.getByLabel('Value').count(), 5);
-    await button('Drop this stack …').click();
+    // The drop carries the size that was shown, and is refused if that is still the size from before the trim.
+    await until('the confirmation to name the present size', async () => {
+      await button('Drop this stack …').click();
+      await page.getByLabel(/^Type/).waitFor();
+      if (await page.getByText('The stack and its 5 values').isVisible()) return true;
+      await button('Do nothing').click();
+      return false;
+    });
     t.ok(await button('Drop the stack').isDisabled());
     await page.getByLabel(/^Type/).fill(name);
     await button('Drop the stack').click();
