@@ -4,7 +4,7 @@ import type { TLSSocket } from 'node:tls';
 import { type Lane, PEER_MAGIC, PeerKind, PREAMBLE_BYTES, spokenVersions } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { negotiateVersion } from '../../protocol/client/client-codec.ts';
-import { FrameSplitter } from '../../protocol/frame-splitter.ts';
+import { type ConsumeRun, FrameSplitter, nextFrameEnd } from '../../protocol/frame-splitter.ts';
 import { peerFrameKind } from '../../protocol/peer/peer-frame.ts';
 import { decodeIntroduce, encodeIntroduction, isIntroduce } from '../../protocol/peer/introduction.ts';
 import {
@@ -277,7 +277,7 @@ export class InboundConnection {
 
   #receive(splitter: FrameSplitter, chunk: Uint8Array): void {
     try {
-      splitter.push(chunk, this.#onFrame);
+      splitter.pushRuns(chunk, this.#onFrames);
       this.#turn?.took(chunk.length);
     } catch (error) {
       this.destroy();
@@ -286,9 +286,15 @@ export class InboundConnection {
     }
   }
 
-  readonly #onFrame = (bytes: Uint8Array, start: number, end: number): void => {
-    // The listener may have closed this connection because of an earlier frame of the same chunk.
-    if (this.#splitter !== null) this.#host.frame(this.#peer, this.#lane, bytes, start, end);
+  readonly #onFrames: ConsumeRun = (bytes, start, end) => {
+    // The listener may close this connection because of any frame. The rest of the chunk is then dropped.
+    while (this.#splitter !== null) {
+      const next = nextFrameEnd(bytes, start, end, this.#splitter.maxFrameBytes);
+      if (next === -1) return start;
+      this.#host.frame(this.#peer, this.#lane, bytes, start, next);
+      start = next;
+    }
+    return end;
   };
 
   #turnAway(firstBytes: Uint8Array): void {

@@ -64,6 +64,7 @@ export class LogScheduler {
   #segments = 0;
   #blocks = 0;
   #blockBytes = 0;
+  #lastBlockBytes = 0;
 
   constructor(engine: LogEngine, events: LogSchedulerEvents, maxGroupBytes: number) {
     this.#engine = engine;
@@ -137,7 +138,7 @@ export class LogScheduler {
       return;
     }
     try {
-      if (next === 'sync') this.#engine.sync(this.#synced);
+      if (next === 'sync') this.#sync();
       else if (next === 'write') this.#write();
       else if (next === 'read') this.#read();
       else if (next === 'compact') this.#compact();
@@ -148,7 +149,8 @@ export class LogScheduler {
     } catch (error) {
       this.#fail(error);
     }
-    this.#reportChange();
+    // A report is a message to another thread, which the ack of a write does not wait for.
+    if (this.#unsynced < 0) this.#reportChange();
   }
 
   /** Checks the free space on the disk at once; null if it is not known, and after a failure. */
@@ -204,7 +206,8 @@ export class LogScheduler {
     let bytes = 0;
     while (this.#queue.length > 0) {
       const operation = this.#queue[0]!;
-      if (operation.kind !== 'write' || (writes.length > 0 && bytes + operation.bytes > this.#maxGroupBytes))
+      // The sum comes first. Otherwise the first group of two writes would reach code that V8 has not compiled.
+      if (operation.kind !== 'write' || (bytes + operation.bytes > this.#maxGroupBytes && writes.length > 0))
         break;
       writes.push(operation.write);
       bytes += operation.bytes;
@@ -215,9 +218,15 @@ export class LogScheduler {
     this.#blockBytes += bytes;
     const last = writes[writes.length - 1]!;
     this.#unsynced = last.ticket;
+    this.#lastBlockBytes = bytes;
     this.#ack = last.ack ?? null;
     this.#prepared = false;
-    const space = this.#engine.checkSpaceAfter(bytes);
+  }
+
+  #sync(): void {
+    this.#engine.sync(this.#synced);
+    // After the ack, because a check makes system calls, and may delete spare files. It still precedes the next write.
+    const space = this.#engine.checkSpaceAfter(this.#lastBlockBytes);
     if (space !== null) this.#events.space(space);
   }
 
