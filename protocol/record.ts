@@ -22,6 +22,14 @@ export const recordTerm = (b: Uint8Array, at: number): number => readU64(b, at +
 export const recordIndex = (b: Uint8Array, at: number): number => readU64(b, at + 24);
 export const recordTimeMs = (b: Uint8Array, at: number): number => readU64(b, at + 32);
 
+/**
+ * Whether term, index and time are safe integers. It reads only their high words: a thread that otherwise meets no number
+ * above 2^32 would have to compile `readU64` again for the time.
+ */
+export function hasSafeNumbers(b: Uint8Array, at: number): boolean {
+  return (readU32(b, at + 20) | readU32(b, at + 28) | readU32(b, at + 36)) >>> (53 - 32) === 0;
+}
+
 /** The highest entry kind that exists; a higher one means damage or a newer version. */
 const MAX_ENTRY_KIND = 2;
 

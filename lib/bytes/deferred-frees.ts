@@ -1,4 +1,5 @@
 import type { Slab } from './paging/slab-sizes.ts';
+import { asSmallInteger } from '../util/small-integer.ts';
 
 /** Not a 32-bit array: a node that serves transactions opens 2^32 views within weeks. */
 const NONE = new Float64Array(0);
@@ -15,7 +16,7 @@ export class DeferredFrees {
 
   /** The slab on top, and its view. */
   get slab(): Slab {
-    return this.#numbers[2 * this.count - 2]!;
+    return asSmallInteger(this.#numbers[2 * this.count - 2]!);
   }
 
   get lastView(): number {

@@ -10,6 +10,11 @@ export class OpenViews implements SlabViews {
   /** In ascending order. There may be thousands, because transactions read from views. */
   readonly #open: number[] = [];
 
+  constructor() {
+    // V8 takes a field for a constant until its second assignment, and would discard the code of commands at the first snapshot.
+    this.lastId = 0;
+  }
+
   slabsMoved(): void {
     this.epoch = (this.epoch + 1) & 0x3fff_ffff;
   }

@@ -48,6 +48,13 @@ const NAMES = new Map<number, SmallMessage['kind']>(
 );
 
 /**
+ * The last message of each kind, which nothing reads. V8 frees an object layout that has no instance, such as that of a
+ * vote after the election, and then discards every compiled function that has seen it: most of the path of a commit.
+ */
+const lastEncoded = new Map<SmallMessage['kind'], SmallMessage>();
+const lastDecoded = new Map<SmallMessage['kind'], SmallMessage>();
+
+/**
  * Appends the frame of a message to `out`, including an `append` without entries. Appends with entries use
  * `encodeAppendHeader`.
  */
@@ -65,6 +72,7 @@ export function encodeMessage(message: Message, out: ByteWriter): void {
     sealPeerFrame(out, start);
     return;
   }
+  lastEncoded.set(message.kind, message);
   const { fields, flags = [] }: Layout = LAYOUTS[message.kind];
   const values = message as unknown as Readonly<Record<string, number>>;
   const bits = flags.reduce((sum, name, bit) => sum | (values[name] ? 1 << bit : 0), 0);
@@ -124,6 +132,7 @@ export function decodeMessage(bytes: Uint8Array, start: number, end: number): Me
   const message = values as unknown as SmallMessage;
   if (message.kind === 'heartbeat' && message.restMs > MAX_REST_MS)
     throw peerError(`heartbeat: restMs of ${message.restMs} ms is too long`);
+  lastDecoded.set(name, message);
   return message;
 }
 

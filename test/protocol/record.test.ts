@@ -2,10 +2,12 @@
 import { crc32 } from 'node:zlib';
 import t from '../support/tap.ts';
 
+import { writeU64 } from '../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
 import { crcOf } from '../../protocol/crc.ts';
 import {
   bodyIsWhole,
+  hasSafeNumbers,
   readRecordHeader,
   recordBytes,
   writeRecordHeader,
@@ -102,4 +104,14 @@ t.test('a header with a correct checksum but invalid fields is refused', async (
   t.equal(readRecordHeader(new Uint8Array(39), 0), null);
   const huge = { ...good, bodyBytes: 0xffffffff };
   t.notOk(bodyIsWhole(new Uint8Array(64), 0, 64, huge), 'a length near 2^32 does not wrap around');
+});
+
+t.test('term, index and time are safe up to 2^53 - 1', async (t) => {
+  for (const field of [16, 24, 32]) {
+    for (const value of [0, 2 ** 32, 2 ** 53 - 1, 2 ** 53, 2 ** 63]) {
+      const bytes = new Uint8Array(8 + RECORD_HEADER_BYTES);
+      writeU64(bytes, 8 + field, value);
+      t.equal(hasSafeNumbers(bytes, 8), Number.isSafeInteger(value), `${value} at ${field}`);
+    }
+  }
 });

@@ -10,6 +10,7 @@ import type { FaultWait } from './fault-wait.ts';
 import type { GradualRemoval } from './gradual-removal.ts';
 import { inheritOwner } from './ownership.ts';
 import { whenUnshared } from './sharing.ts';
+import { asSmallInteger } from '../../util/small-integer.ts';
 
 /** The host's file system. Files are readable and writable by their owner only. */
 export class NodeDisk implements Disk {
@@ -80,7 +81,8 @@ export class NodeDisk implements Disk {
   }
 
   size(fd: number): number {
-    return this.#reading(fd, () => fs.fstatSync(fd).size);
+    // Positions of later writes are computed from a size.
+    return asSmallInteger(this.#reading(fd, () => fs.fstatSync(fd).size));
   }
 
   read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {

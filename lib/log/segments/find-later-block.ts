@@ -55,7 +55,12 @@ export class CrcShift {
   }
 }
 
-const shifts = new CrcShift(RECORD_HEADER_BYTES);
+let headerShifts: CrcShift | undefined;
+
+/** Returns the shift by `records` record headers. The table is made on demand, because most starts never need it. */
+function shiftOfHeaders(records: number): number {
+  return (headerShifts ??= new CrcShift(RECORD_HEADER_BYTES)).of(records);
+}
 
 /**
  * Distinguishes blocks from bytes that only look like a block's header, without reading the records that the header
@@ -117,7 +122,7 @@ export class LaterBlockFinder {
   }
 
   #shifted(crc: number, records: number): number {
-    return shiftBy(crc, shifts.of(records));
+    return shiftBy(crc, shiftOfHeaders(records));
   }
 
   /** Number of records in the chain from `position`; -1: not examined. */
@@ -143,12 +148,12 @@ export class LaterBlockFinder {
     }
     let count = this.#counted(at);
     let sum = sums[at / 8]!;
-    let shift = walked.length === 0 ? NO_SHIFT : shifts.of(count);
+    let shift = walked.length === 0 ? NO_SHIFT : shiftOfHeaders(count);
     for (const place of walked.reverse()) {
       sum = (shiftBy(sums[place / 8]!, shift) ^ sum) >>> 0;
       sums[place / 8] = sum;
       counts[place / 8] = ++count + 1;
-      shift = shiftBy(shift, shifts.of(1));
+      shift = shiftBy(shift, shiftOfHeaders(1));
     }
     return { count, sum };
   }

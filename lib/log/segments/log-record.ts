@@ -3,12 +3,12 @@ import { readU32, readU64, writeU64 } from '../../../protocol/byte-writer.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import {
   bodyMatches,
+  hasSafeNumbers,
   recordBodyBytes,
   recordBytes,
   recordHeaderCrc,
   recordIndex,
   recordTerm,
-  recordTimeMs,
   writeRecordHeader,
 } from '../../../protocol/record.ts';
 import type { HardState } from '../../core/types.ts';
@@ -51,13 +51,7 @@ export function verifyRecord(bytes: Uint8Array, at: number, end: number): number
 /** The rest of `verifyRecord`, for a record whose header is already covered by another checksum. */
 export function verifyBody(bytes: Uint8Array, at: number): boolean {
   if ((bytes[at + 9]! | bytes[at + 10]! | bytes[at + 11]!) !== 0) return false;
-  if (
-    recordTerm(bytes, at) > Number.MAX_SAFE_INTEGER ||
-    recordIndex(bytes, at) > Number.MAX_SAFE_INTEGER ||
-    recordTimeMs(bytes, at) > Number.MAX_SAFE_INTEGER
-  ) {
-    return false;
-  }
+  if (!hasSafeNumbers(bytes, at)) return false;
   return bodyMatches(bytes, at, recordBodyBytes(bytes, at), readU32(bytes, at + 12));
 }
 

@@ -199,12 +199,23 @@ class LogThread {
 
   /** Works until there has been nothing to do for a while, then yields to the event loop. */
   readonly #run = (): void => {
+    this.#workUntilTaskIsDue();
+    if (this.#closing) {
+      this.#finish();
+      return;
+    }
+    for (const task of [this.#scrubbing, this.#spaceChecks]) task.runIfDue(performance.now());
+    setImmediate(this.#run);
+  };
+
+  /**
+   * Also returns when the log is closing. The loop has a function of its own, because V8 would discard its compiled code
+   * when a periodic task first runs.
+   */
+  #workUntilTaskIsDue(): void {
     for (let asleep = false; !asleep;) {
       const worked = this.#work();
-      if (this.#closing) {
-        this.#finish();
-        return;
-      }
+      if (this.#closing) return;
       const now = performance.now();
       if (worked) {
         this.#timing.worked(now);
@@ -225,9 +236,7 @@ class LogThread {
       const wakeMs = Math.min(taskMs, this.#removal.dueMs, isPreparing ? this.#timing.quietAtMs : Infinity);
       asleep = wakeMs <= now || (this.#ring.sleep(wakeMs - now) && performance.now() >= taskMs);
     }
-    for (const task of [this.#scrubbing, this.#spaceChecks]) task.runIfDue(performance.now());
-    setImmediate(this.#run);
-  };
+  }
 
   #handleOther(message: ToLogThread): void {
     switch (message.kind) {

@@ -1,5 +1,6 @@
 // Imported because the global is a getter that is called on each access, and fake timers replace `process.hrtime`.
 import { hrtime } from 'node:process';
+import { asSmallInteger } from '../../util/small-integer.ts';
 
 /**
  * Sends messages from the main thread to the log thread without a port: numbers in shared memory, and one word on which
@@ -148,7 +149,8 @@ export class RingReader {
     const slots = this.#slots;
     let at = this.#head;
     const fields: number[] = [];
-    for (let left = slots[at++ & MASK]! - 1; left > 0; left--) fields.push(slots[at++ & MASK]!);
+    for (let left = slots[at++ & MASK]! - 1; left > 0; left--)
+      fields.push(asSmallInteger(slots[at++ & MASK]!));
     this.#head = at >>> 0;
     Atomics.store(this.#words, HEAD, this.#head | 0);
     return fields;

@@ -36,6 +36,8 @@ export class LiveViews<Item extends Tracked, Capture> {
   constructor(capture: (item: Item) => Capture, onClose: (id: number) => void = () => {}) {
     this.#capture = capture;
     this.#onClose = onClose;
+    // V8 takes a field for a constant until its second assignment, and would discard the code of commands at the first snapshot.
+    this.lastId = 0;
   }
 
   /** Opens a view of `items` as they are now. `nextId` is the id that the next new item will get. */
