@@ -20,8 +20,11 @@ export class StackIndex {
   #last: SlabStack | undefined;
   /** Whether a stack other than the previous one has been found since the last call of `fetch`. */
   #wanders = false;
-  /** The stacks that `fetch` found, in the order of their commands, and the index of the next one expected. */
-  readonly #fetched: (SlabStack | undefined)[] = [];
+  /**
+   * The stacks that `fetch` found, in the order of their commands, and the index of the next one expected. V8 would take
+   * an array without `null` for one of numbers, and discard the code that uses it at the first batch.
+   */
+  readonly #fetched: (SlabStack | null)[] = [null];
   #nextFetched = 0;
   #fetchedEnd = 0;
   #wanted = new Int32Array(0);
@@ -114,7 +117,7 @@ export class StackIndex {
   }
 
   #forgetFetched(): void {
-    this.#fetched.fill(undefined, 0, this.#fetchedEnd);
+    this.#fetched.fill(null, 0, this.#fetchedEnd);
     this.#nextFetched = this.#fetchedEnd = 0;
   }
 
