@@ -449,6 +449,9 @@ export class PeerRegistry {
   }
 }
 
+/** Identifies the messages of a node about its own refused directory, which include their advice. */
+export const BY_ANOTHER_DIRECTORY = 'by another data directory';
+
 /**
  * Returns the message of a node whose directory is not the one that the others know, with advice for its operator.
  *
@@ -456,7 +459,7 @@ export class PeerRegistry {
  */
 function replacedMessage(id: NodeId, why: string, hasServed: boolean): string {
   const what =
-    `the cluster knows node ${id} by another data directory: this directory ` +
+    `the cluster knows node ${id} ${BY_ANOTHER_DIRECTORY}: this directory ` +
     'lacks the votes and log entries that the node acknowledged before. ';
   // Nodes that know the old directory would have refused this one. So the nodes with which it made decisions had lost
   // theirs, too.
@@ -466,8 +469,10 @@ function replacedMessage(id: NodeId, why: string, hasServed: boolean): string {
       'keep all directories; if the old ones are permanently lost, cordwood recover builds ' +
       'one cluster from the remaining directories (docs/recovery.md, “Two histories”)'
     : 'Start the node with its old directory. If that directory is lost and a majority of the nodes ' +
-      'is intact, start this node with --id auto and an empty directory, and run: cordwood member ' +
-      `replace ${id}. Without a majority use cordwood recover (docs/recovery.md, “Quorum lost”)`;
+      'is intact, replace the node. For a server, start it with --id auto and an empty directory, ' +
+      `and run: cordwood member replace ${id}. In a program, start it with a new id, join: true and ` +
+      `an empty directory, and call client.admin.replace(${id}) on another node. ` +
+      'Without a majority use cordwood recover (docs/recovery.md, “Quorum lost”)';
   return `${what}${way}. ${firstSentence(why)}`;
 }
 
@@ -477,7 +482,7 @@ function replacedMessage(id: NodeId, why: string, hasServed: boolean): string {
  */
 function supersededMessage(id: NodeId, why: string): string {
   return (
-    `the cluster knows node ${id} by another data directory, and refuses this directory. If the ` +
+    `the cluster knows node ${id} ${BY_ANOTHER_DIRECTORY}, and refuses this directory. If the ` +
     'cluster was restored or recovered since, this directory belongs to the old cluster: stop ' +
     'this node. Otherwise, nodes with empty directories have begun a new cluster beside the old ' +
     'data: stop all nodes and keep all directories (docs/recovery.md, “Two histories”). ' +

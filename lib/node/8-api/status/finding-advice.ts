@@ -1,5 +1,5 @@
 import { shellCommand } from '../../../util/text.ts';
-import { RESTART_REPLICA } from '../../0-base/peers/peer-registry.ts';
+import { BY_ANOTHER_DIRECTORY, RESTART_REPLICA } from '../../0-base/peers/peer-registry.ts';
 
 /** A finding for which steps are needed. */
 export interface AdvisedFinding {
@@ -51,10 +51,14 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Check the disk of node ${node}.`,
   ],
   STOPPED: ({ node }) => [`Read the log output of node ${node}.`, 'Restart the node.'],
-  INCARNATION_CHANGED: ({ node }) => [
-    `Start node ${node} with its old data directory.`,
-    'If that directory is lost, remove the node and add the host under a new node ID.',
-  ],
+  // A node's message about its own directory already names the steps, which depend on whether the node has served.
+  INCARNATION_CHANGED: ({ message, node }) =>
+    message.includes(BY_ANOTHER_DIRECTORY)
+      ? []
+      : [
+          `Start node ${node} with its old data directory.`,
+          'If that directory is lost, remove the node and add the host under a new node ID.',
+        ],
   // A replica's message already names its only step.
   NODE_REMOVED: ({ message }) =>
     message.includes(RESTART_REPLICA)

@@ -283,7 +283,14 @@ t.test('a node whose number belongs to another directory ends its connections, o
   registry.turnedAway(3, 'INCARNATION_CHANGED', 'not you');
   t.strictSame(peers(), []);
   t.equal(errors.length, 1);
-  t.match(errors[0], /old directory.*cordwood member replace/s);
+  const message = errors[0]!;
+  t.match(message, /old directory.*cordwood member replace/s);
+  t.match(message, /In a program, .* a new id, join: true .* client\.admin\.replace\(1\)/);
+  t.strictSame(
+    adviceFor({ code: 'INCARNATION_CHANGED', message, node: 1, about: 1, addresses: [] }),
+    { steps: [], command: 'cordwood member replace 1' },
+    'no steps repeat the advice of the message',
+  );
 });
 
 t.test('a single peer that is wrong does not silence a node that has served', async (t) => {
