@@ -173,7 +173,14 @@ function addressesOf(
   });
   for (const [i, member] of members.entries()) {
     const other = members.findIndex(({ peerAddress }) => peerAddress === member.peerAddress);
-    if (other !== i) throw badValue(`nodes ${members[other]!.id} and ${member.id} have the same address`);
+    if (other === i) continue;
+    const [first, second] = [members[other]!.id, member.id];
+    const holder = [first, second].find((id) => old.get(id)?.peerAddress === member.peerAddress);
+    const step =
+      holder === undefined
+        ? 'give each node its own address'
+        : `replace or remove node ${holder} first, or give node ${holder === first ? second : first} another address`;
+    throw badValue(`nodes ${first} and ${second} have the same address: ${step}`);
   }
   return members;
 }

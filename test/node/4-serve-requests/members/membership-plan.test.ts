@@ -21,3 +21,17 @@ t.test('no member is added whose removal would make the configuration unreadable
   t.throws(() => planMembership(full, adding), { code: 'BAD_OPTION', message: /restore a backup/ });
   t.ok(planMembership(full, { voters: [1] }).changes, 'removals continue');
 });
+
+t.test('the refusal of a shared address names the member that has it', async (t) => {
+  const at = (id: number, peerAddress: string) => ({ id, peerAddress });
+  t.throws(() => planMembership(after(0), { voters: [2, 3], members: [at(3, 'host-2:1')] }), {
+    code: 'BAD_OPTION',
+    message: /^nodes 2 and 3 have the same address: replace or remove node 2 first, or give node 3 another/,
+  });
+  t.throws(() => planMembership(after(0), { voters: [1, 2], members: [at(1, 'host-2:1')] }), {
+    message: /: replace or remove node 2 first, or give node 1 another address$/,
+  });
+  t.throws(() => planMembership(after(0), { voters: [3, 4], members: [at(3, 'new:1'), at(4, 'new:1')] }), {
+    message: /: give each node its own address$/,
+  });
+});
