@@ -215,8 +215,7 @@ export class MachineChanges implements MachineContext {
     } catch (error) {
       throw this.#threw('apply', error, bytes.subarray(start, end));
     }
-    if (!isMachineStatus(status))
-      throw this.#fail(`answered with status ${status} in apply. ${wayOut('apply')}`);
+    if (!isMachineStatus(status)) throw this.#badStatus(status);
     if (status > Status.empty) this.#failed(status, bytes, start, end, meta);
     if (status === Status.badCommand && effects !== null && this.engineLevel >= REASON_LEVEL) {
       const reason = reasonIn(out.buffer, body, out.position);
@@ -433,6 +432,17 @@ export class MachineChanges implements MachineContext {
       : '';
     const what = `machine "${machine.name}" threw in ${callback}: ${thrownText(error)}`;
     return this.#failure.record(`${what}. ${why}${wayOut(callback)}`, error);
+  }
+
+  #badStatus(status: unknown): CordwoodError {
+    if (!(status instanceof Promise))
+      return this.#fail(`answered with status ${String(status)} in apply. ${wayOut('apply')}`);
+    // The promise is discarded, and its rejection must not end the process.
+    status.catch(() => undefined);
+    return this.#failure.record(
+      `machine "${this.#machine.name}" returned a promise from apply, which must be synchronous. ` +
+        'No data is lost. Make apply return its status without async or await, and restart the nodes',
+    );
   }
 
   #fail(what: string): CordwoodError {

@@ -23,9 +23,16 @@ export function pendingRead(chunk: Uint8Array): Promise<void> | undefined {
   return chunk.length === 0 ? (chunk as { [READY]?: Promise<void> })[READY] : undefined;
 }
 
-/** Rejects the result of an `async snapshot()`, which would capture the state after later commands have changed it. */
+/**
+ * Rejects a result of `snapshot()` that is not a view. An `async snapshot()` would capture the state after later commands
+ * have changed it.
+ */
 export function checkedView(view: SnapshotView): SnapshotView {
-  if (!(view instanceof Promise)) return view;
+  if (typeof (view as Partial<SnapshotView> | null | undefined)?.chunks === 'function') return view;
+  if (!(view instanceof Promise))
+    throw new TypeError(
+      'snapshot() must return an object with chunks() and release(), such as { chunks: () => [buffer], release() {} }',
+    );
   view.then((late: SnapshotView) => late.release()).catch(() => undefined);
   throw new TypeError(
     'snapshot() must capture the state synchronously, not return a promise. Move asynchronous work to "async *chunks()"',

@@ -53,6 +53,11 @@ const WRONG: [(over: Loose) => Promise<unknown>, Loose, RegExp][] = [
   ],
   [startNode, { machine: named({ name: undefined }) }, /^machine cannot be stored/],
   [startNode, { machine: { apply() {} } }, /^machine must be a state machine, with apply\(\), query\(\)/],
+  [
+    startNode,
+    { machine: { apply() {}, query() {}, snapshot() {} } },
+    /^machine must be .*, not an object that lacks restore\(\)$/,
+  ],
   [startNode, { machine: () => new StackMachine() }, /^machine must be .*: call it first$/],
   [startNode, { machine: StackMachine }, /^machine must be .*: create one with new$/],
   [startNode, { machine: Promise.resolve(new StackMachine()) }, /^machine must be .*: await it first$/],

@@ -2,6 +2,9 @@
 import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/built-in/client.ts';
 import { defineMachine } from '../../../../lib/machine/defined/define-machine.ts';
+import { combine } from '../../../../lib/machine/combined/combine.ts';
+import { ReplicatedState } from '../../../../lib/machine/sessions/replicated-state.ts';
+import type { StateMachine } from '../../../../lib/machine/state-machine.ts';
 import { RaftNode } from '../../../../lib/built-in/node.ts';
 import { encodeCommand } from '../../../../protocol/client/client-codec.ts';
 import type { CordwoodError } from '../../../../protocol/errors.ts';
@@ -107,3 +110,39 @@ t.test(
     t.equal(one.waiting + two.waiting, 0);
   },
 );
+
+/** Returns a valid machine with some methods replaced, as a program without types can write it. */
+function mistaken(methods: object): StateMachine {
+  return {
+    name: 'mistaken',
+    version: 1,
+    apply: () => Status.ok,
+    query: () => Status.ok,
+    snapshot: () => ({ chunks: () => [], release: () => undefined }) as never,
+    restore: () => Promise.resolve(),
+    ...methods,
+  };
+}
+
+t.test('an async apply is told to be synchronous, and its rejection is handled', async (t) => {
+  const machine = mistaken({ apply: () => Promise.reject(new Error('late')) });
+  const cluster = await NodeCluster.start(t, 1, { ...FAST_ELECTIONS, machine });
+  const node = await cluster.settled();
+  await using client = Client.local(node);
+  await t.rejects(client.send(1));
+  await node.closed;
+  t.match(node.failure, {
+    code: 'MACHINE_FAILED',
+    message: /a promise from apply, which must be synchronous/,
+  });
+});
+
+t.test('a snapshot() that returns no view is told the expected shape', async (t) => {
+  for (const result of [Buffer.from('state'), undefined]) {
+    const machine = mistaken({ snapshot: () => result });
+    for (const outer of [machine, combine({ name: machine.name, base: machine, parts: [] })])
+      t.throws(() => new ReplicatedState(outer).snapshot(), {
+        message: /^snapshot\(\) must return an object with chunks\(\) and release\(\)/,
+      });
+  }
+});
