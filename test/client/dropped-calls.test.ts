@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t from '../support/tap.ts';
 import { Client } from '../../lib/client.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { startOneNode } from '../support/cluster/one-node.ts';
 import { expectWarnings } from '../support/expect-warnings.ts';
 import { until } from '../support/until.ts';
@@ -69,4 +70,14 @@ t.test('the warning says whether the commands may have run', async (t) => {
     t.match(warning, [{ message }]);
   }
   await Promise.all([unknown, refused]);
+});
+
+t.test('the warning has one full stop after a reason that ends with one', async (t) => {
+  await using client = Client.local(node);
+  const refused = t.rejects(client.stack('s').pop(), { code: 'CLOSED' });
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the type of process is no EventEmitter
+  const warning = once(process, 'warning');
+  client.end(new CordwoodError('CLOSED', 'The machine has failed.'));
+  t.match(await warning, [{ message: /has failed\. Await/ }]);
+  await refused;
 });
