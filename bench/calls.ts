@@ -2,7 +2,7 @@
  * Counts the JavaScript calls of one operation on three simulated nodes and their client: `npm run bench -- calls`.
  *
  * V8 must compile every function on the path of a commit, on each node and again on each new leader. Unlike a time, these
- * counts do not depend on the host. They leave out the simulator's functions, but not the getters that its checkers call.
+ * counts do not depend on the host. They leave out the simulator's functions.
  */
 import { Session } from 'node:inspector/promises';
 import { Arguments } from './support/arguments.ts';
@@ -35,6 +35,8 @@ const simulation = new Simulation({
   options: { snapshotLogBytes: 1 << 30 },
 });
 Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.1, minDiskMs: 0.2, maxDiskMs: 0.2 });
+// The checkers call a node's getters after every event.
+for (const node of simulation.nodes) node.check = () => undefined;
 const stack = simulation.client().stack('s');
 const value = Buffer.alloc(64, 'x');
 await Promise.all([stack.push(value), simulation.run(2000)]);

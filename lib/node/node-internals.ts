@@ -73,6 +73,11 @@ export class NodeInternals implements ServerInternals {
     return this.#driver.dataRepair.isRewinding;
   }
 
+  /** For the simulator. */
+  get turns(): Pick<Driver, 'agenda' | 'core' | 'holds' | 'loop' | 'memory' | 'pipeline' | 'space'> {
+    return this.#driver;
+  }
+
   onLevels(listener: () => void): () => void {
     return this.#driver.levelWatch.on(listener);
   }

@@ -202,6 +202,8 @@ function runOne<I, O, Machine extends StateMachine>(
   return new ClusterScenario<I, O>({
     ...scenario,
     hasStrictBuffers: options.hasStrictBuffers ?? true,
+    // Its findings are about the library's speed, and not about a program's machine.
+    checksSleep: false,
     judgeException: (exception) => failureForException(exception, options.expectedExceptions),
     options: options.options,
   }).run();

@@ -64,7 +64,6 @@ export class LogScheduler {
   #segments = 0;
   #blocks = 0;
   #blockBytes = 0;
-  #lastBlockBytes = 0;
 
   constructor(engine: LogEngine, events: LogSchedulerEvents, maxGroupBytes: number) {
     this.#engine = engine;
@@ -138,7 +137,7 @@ export class LogScheduler {
       return;
     }
     try {
-      if (next === 'sync') this.#sync();
+      if (next === 'sync') this.#engine.sync(this.#synced);
       else if (next === 'write') this.#write();
       else if (next === 'read') this.#read();
       else if (next === 'compact') this.#compact();
@@ -218,15 +217,10 @@ export class LogScheduler {
     this.#blockBytes += bytes;
     const last = writes[writes.length - 1]!;
     this.#unsynced = last.ticket;
-    this.#lastBlockBytes = bytes;
     this.#ack = last.ack ?? null;
     this.#prepared = false;
-  }
-
-  #sync(): void {
-    this.#engine.sync(this.#synced);
-    // After the ack, because a check makes system calls, and may delete spare files. It still precedes the next write.
-    const space = this.#engine.checkSpaceAfter(this.#lastBlockBytes);
+    // Before the sync, so that the node stops accepting writes while it runs. A check is seldom due.
+    const space = this.#engine.checkSpaceAfter(bytes);
     if (space !== null) this.#events.space(space);
   }
 

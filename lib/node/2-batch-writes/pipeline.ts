@@ -10,6 +10,7 @@ import { Latency } from '../1-sensors/health/latency.ts';
 import type { RecordBuffer } from './record-buffer.ts';
 import type { Replies, Sink } from '../0-base/loop/replies.ts';
 import { ReturningClients } from './returning-clients.ts';
+import { ANY_CAUSE, type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 /** The bounds of what is proposed and not committed. A follower's window has the same, so more could not be sent anyway. */
 export const MAX_IN_FLIGHT_BATCHES = 64;
@@ -152,6 +153,14 @@ export class Pipeline {
    */
   defer(untilMs: number): void {
     if (this.#deferred++ === 0) this.#deferredUntilMs = untilMs;
+  }
+
+  get wakesOn(): Causes {
+    return this.#deps.core.role === 'leader' ? ANY_CAUSE : NO_CAUSE;
+  }
+
+  turn(now: number): void {
+    if (this.#deps.core.role === 'leader') this.propose(now);
   }
 
   /** Proposes the waiting batches, as far as there is capacity. */
@@ -326,7 +335,7 @@ export class Proposals {
 
   /** When the oldest uncommitted batch was proposed. */
   get oldestMs(): number {
-    return this.#inFlight[0]?.sinceMs ?? Infinity;
+    return this.#inFlight.length === 0 ? Infinity : this.#inFlight[0]!.sinceMs;
   }
 
   /** When the newest uncommitted batch was proposed. */

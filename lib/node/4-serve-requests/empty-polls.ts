@@ -21,6 +21,7 @@ import type { Admission } from './writes/admission.ts';
 import type { PendingReads, ReadBarrier } from './reads/pending-reads.ts';
 import type { Applier } from '../3-apply-writes/apply/applier.ts';
 import type { ReadRouter } from './read-router.ts';
+import { ANY_CAUSE, Cause, type Causes } from '../0-base/loop/cause.ts';
 
 /** Beyond this size of all waiting polls, further ones run as commands, for which `Admission` applies backpressure. */
 const MAX_BYTES = 1 << 20;
@@ -91,8 +92,12 @@ export class EmptyPolls {
     this.#deps.admission.submit(bytes, start, end, sink);
   }
 
-  /** Called in each turn, after the committed entries have been applied. */
-  review(nowMs: number): void {
+  get wakesOn(): Causes {
+    return this.#waiting.size > 0 ? ANY_CAUSE : Cause.read;
+  }
+
+  /** Called after the committed entries have been applied. */
+  turn(nowMs: number): void {
     if (this.#waiting.size === 0) return;
     const { applied } = this.#deps.applier;
     const timeMs = this.#readableTimeMs();
@@ -150,7 +155,7 @@ export class EmptyPolls {
       mustRun ||= this.#bytes > MAX_BYTES || this.#answerOf(frame, timeMs) === null;
     }
     if (mustRun) this.#release(line);
-    loop.wakeForReads();
+    loop.wakeFor(Cause.read);
     // No turn follows that would flush the answers.
     if (loop.stopped) replies.flush();
   }

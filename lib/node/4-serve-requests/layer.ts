@@ -19,6 +19,7 @@ import { ApplyLayer } from '../3-apply-writes/layer.ts';
 import type { ResolvedOptions } from '../0-base/options/options.ts';
 import type { OpenedNode } from '../0-base/opened/opened-node.ts';
 import type { ServiceDefinition } from './services/node-service.ts';
+import type { DeferredWrites } from './writes/deferred-writes.ts';
 
 /** Admits, forwards and answers the requests of clients. */
 export abstract class ServeLayer extends ApplyLayer {
@@ -36,6 +37,7 @@ export abstract class ServeLayer extends ApplyLayer {
   readonly shortage: NodeShortage = new NodeShortage(this);
   readonly decodingLimit: DecodingLimit = new DecodingLimit(this, this.environment.ram?.heapLimitBytes);
   readonly admission: Admission = new Admission(this);
+  readonly deferredWrites: DeferredWrites = this.admission.deferred;
   readonly polls: EmptyPolls = new EmptyPolls(this);
   readonly membership: Membership = new Membership(this);
   readonly services: Services;

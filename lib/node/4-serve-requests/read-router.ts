@@ -12,6 +12,7 @@ import type { DecodingLimit } from './decoding-limit.ts';
 import type { PendingReads } from './reads/pending-reads.ts';
 import type { ReadLevels } from './reads/read-levels.ts';
 import type { WaitingQueries } from './reads/waiting-queries.ts';
+import { Cause } from '../0-base/loop/cause.ts';
 
 const CLOSING: RequestRefusal = { status: Status.shuttingDown, message: STOPPING };
 /** Lower statuses are answers of state machines. */
@@ -56,9 +57,7 @@ export class ReadRouter {
     } else {
       reads.add(bytes, start, end, sink, loop);
     }
-    // Reads of other levels need a full turn: they can wait for a change or belong to a transaction, which sets deadlines.
-    if (frameFlags(bytes, start) === ReadLevel.linearizable && !this.isClosing) loop.wakeForReads();
-    else loop.wake();
+    loop.wakeFor(frameFlags(bytes, start) === ReadLevel.linearizable ? Cause.read : Cause.read | Cause.wait);
     if (this.isClosing) replies.flush();
   }
 
@@ -72,7 +71,7 @@ export class ReadRouter {
     if (!levels.tryServeNow(bytes, start, end, sink)) return false;
     // A turn costs more than the read, so one is scheduled only if there is work for it.
     if (reads.needsTurn || state.appliedIndex < core.commitIndex || state.pager.reads !== diskReads)
-      loop.wake();
+      loop.wakeFor(Cause.read);
     return true;
   }
 

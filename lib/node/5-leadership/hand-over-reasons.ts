@@ -28,7 +28,7 @@ export interface ReasonDeps extends Pick<CommonDeps, 'core' | 'holds' | 'livenes
 /** A reason for a leader to give up its role without being asked. All times are counted in election timeouts. */
 export interface HandOverReason extends Demands {
   readonly applies: (nowMs: number) => boolean;
-  /** Whether `applies` is evaluated in every turn, and must therefore be cheap. */
+  /** Whether `applies` is evaluated after every event that concerns all components, and in every turn while it is true. */
   readonly isUrgent?: boolean;
   /** How long the reason must have applied. */
   readonly minDuration?: number;

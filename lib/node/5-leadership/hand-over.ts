@@ -4,6 +4,7 @@ import { GrowingPause, type PauseRule } from './growing-pause.ts';
 import { type HandOverReason, handOverReasons, type ReasonDeps } from './hand-over-reasons.ts';
 import { stepDown } from './step-down.ts';
 import type { Successors } from './successors.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 const CHECKS_PER_TIMEOUT = 4;
 /** A probe makes every node describe itself several times, and a fault may last for days. */
@@ -30,6 +31,7 @@ interface ReasonState {
 
 /** Acts on `handOverReasons`. If no voter meets the demands of a reason, the leader stays: a change would only add work. */
 export class HandOver {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: HandOverDeps;
   readonly #timeoutMs: number;
   readonly #states: readonly ReasonState[];
@@ -49,7 +51,13 @@ export class HandOver {
     }));
   }
 
-  /** Called in each turn, before the core is drained, so that the messages of a transfer leave at once. */
+  nextVisitMs(nowMs: number): number {
+    const isPressing = ({ needsEveryTurn, reason }: ReasonState): boolean =>
+      needsEveryTurn && reason.applies(nowMs);
+    return this.#deps.core.role === 'leader' && this.#states.some(isPressing) ? 0 : this.#checkDueMs;
+  }
+
+  /** Called before the core is drained, so that the messages of a transfer leave at once. */
   turn(nowMs: number): void {
     const { core, successors } = this.#deps;
     const checksAll = nowMs >= this.#checkDueMs;

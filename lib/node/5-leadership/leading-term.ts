@@ -2,6 +2,7 @@ import type { Term } from '../../core/types.ts';
 import { tell } from '../../util/listeners.ts';
 import type { CommonDeps } from '../1-sensors/common-deps.ts';
 import type { Applier } from '../3-apply-writes/apply/applier.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 export interface LeadingTermDeps extends Pick<CommonDeps, 'core'> {
   readonly applier: Pick<Applier, 'applied'>;
@@ -9,6 +10,7 @@ export interface LeadingTermDeps extends Pick<CommonDeps, 'core'> {
 
 /** Tracks the term in which this node leads and has applied the entries of all earlier leaders. */
 export class LeadingTerm {
+  readonly wakesOn: Causes = NO_CAUSE;
   /** 0 if there is no such term. */
   term: Term = 0;
   readonly #deps: LeadingTermDeps;

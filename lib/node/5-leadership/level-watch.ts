@@ -3,6 +3,7 @@ import { levelsIn } from '../../machine/features.ts';
 import { tell } from '../../util/listeners.ts';
 import type { CommonDeps } from '../1-sensors/common-deps.ts';
 import type { Applier } from '../3-apply-writes/apply/applier.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 export interface LevelWatchDeps extends Pick<CommonDeps, 'cluster' | 'core' | 'failed' | 'state'> {
   readonly applier: Pick<Applier, 'applied'>;
@@ -14,6 +15,7 @@ export interface LevelWatchDeps extends Pick<CommonDeps, 'cluster' | 'core' | 'f
  * upgrade unintentionally.
  */
 export class LevelWatch {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: LevelWatchDeps;
   readonly #listeners = new Set<() => void>();
   #features: readonly string[] | null = null;
@@ -34,7 +36,7 @@ export class LevelWatch {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Called in each turn before answers leave, so that a client whose command has raised a level hears of that first. */
+  /** Called before answers leave, so that a client whose command has raised a level hears of that first. */
   turn(): void {
     const { features } = this.#deps.state;
     if (features === this.#features) return;

@@ -7,6 +7,7 @@ import { type ApplyBacklog, BEHIND_MS } from '../3-apply-writes/apply/apply-back
 import type { GrowingPause } from './growing-pause.ts';
 import { type Demands, isFlawless, rankSuccessors, Reach, type VoterFacts } from './rank-successors.ts';
 import type { ReachProbe } from '../1-sensors/telemetry/reach-probe.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 /** How long a probe may delay the choice. Once a flawless voter has passed it, the limit is one heartbeat. */
 const MAX_PROBE_TIMEOUTS = 1 / 4;
@@ -24,6 +25,7 @@ export interface SuccessorsDeps extends Pick<
 
 /** Collects the facts about the other voters, from which `rankSuccessors` chooses the next leader. */
 export class Successors {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: SuccessorsDeps;
   readonly #timeoutMs: number;
   readonly #connectedSinceMs = new Map<NodeId, number>();

@@ -10,6 +10,7 @@ import type { Pipeline } from '../2-batch-writes/pipeline.ts';
 import type { Admission } from '../4-serve-requests/writes/admission.ts';
 import { calendarOf } from '../../machine/faults/guarded-calendar.ts';
 import type { Calendar } from '../../machine/state-machine.ts';
+import { ANY_CAUSE, Cause, type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 export interface MachineTimerDeps extends Pick<
   CommonDeps,
@@ -39,7 +40,12 @@ export class MachineTimer {
     this.#deps = deps;
   }
 
-  /** Called in each turn, before new entries leave: proposes one if the machine is due. */
+  /** The cluster's clock can jump, and a machine that is due waits for whatever keeps its entry from being proposed. */
+  get wakesOn(): Causes {
+    return this.#deps.state.dueMs === null ? Cause.state : ANY_CAUSE;
+  }
+
+  /** Called before new entries leave: proposes one if the machine is due. */
   turn(): void {
     const { quiescence, pipeline } = this.#deps;
     const { dueMs } = this.#deps.state;
@@ -112,7 +118,11 @@ export class WallTimer {
     return this.#dueMs;
   }
 
-  /** Called in each turn, after entries were applied. */
+  get wakesOn(): Causes {
+    return this.#deps.core.role === 'leader' ? Cause.state : NO_CAUSE;
+  }
+
+  /** Called after entries were applied. */
   turn(now: number): void {
     const { pager } = this.#deps.state;
     this.#dueMs = Infinity;

@@ -6,6 +6,7 @@ import type { ReportSender } from './report-sender.ts';
 import type { Pipeline } from '../2-batch-writes/pipeline.ts';
 import { waitUntil } from '../0-base/loop/turn-loop.ts';
 import type { Leadership } from '../5-leadership/leadership.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 export interface PlannedStopsDeps extends Pick<
   CommonDeps,
@@ -26,6 +27,7 @@ export interface PlannedStopsDeps extends Pick<
  * 4. The voter stops when it is released, or after an election timeout.
  */
 export class PlannedStops {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: PlannedStopsDeps;
   /** The term with which this node has started. */
   readonly #firstTerm: Term;
@@ -71,6 +73,10 @@ export class PlannedStops {
     if (stopping !== true) this.#waiting.delete(peer);
     else if (core.role === 'leader' && !this.#waiting.has(peer)) this.#waiting.set(peer, null);
     if (isReleased || stopping === true) loop.wake();
+  }
+
+  nextVisitMs(): number {
+    return this.#waiting.size > 0 ? 0 : Infinity;
   }
 
   turn(): void {

@@ -7,6 +7,7 @@ import type { AnswerCheck } from '../3-apply-writes/answers/answer-check.ts';
 import type { Health } from '../1-sensors/health/health.ts';
 import type { MemoryGuard } from '../4-serve-requests/shortage/memory-guard.ts';
 import type { SpaceGuard } from '../1-sensors/disk-space/space-guard.ts';
+import { Cause, type Causes } from '../0-base/loop/cause.ts';
 
 /**
  * If nothing changes, a report is repeated after this many election timeouts. A peer that connects gets one at once.
@@ -30,6 +31,7 @@ export interface ReportSenderDeps extends Pick<
  * commands so far.
  */
 export class ReportSender {
+  readonly wakesOn: Causes = Cause.state;
   readonly #deps: ReportSenderDeps;
   /** The last report, when it was sent, and to the members of which configuration. */
   #told: PeerReport = {
@@ -50,6 +52,13 @@ export class ReportSender {
 
   constructor(deps: ReportSenderDeps) {
     this.#deps = deps;
+  }
+
+  nextVisitMs(): number {
+    const { answers, options } = this.#deps;
+    return answers.isOfUser && answers.lastIndex !== this.#told.checkIndex
+      ? this.#toldMs + options.heartbeatMs
+      : Infinity;
   }
 
   turn(): void {

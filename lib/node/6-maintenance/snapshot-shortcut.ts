@@ -20,6 +20,7 @@ import type { MemoryGuard } from '../4-serve-requests/shortage/memory-guard.ts';
 import type { AnswerCheck } from '../3-apply-writes/answers/answer-check.ts';
 import type { OpenedNode } from '../0-base/opened/opened-node.ts';
 import type { AnswerRecorder } from '../0-base/opened/answer-recorder.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 /** The assumed speed of a transfer. It is optimistic, because only a transfer that has begun can correct it. */
 const BYTES_PER_MS = (400 << 20) / 1000;
@@ -78,12 +79,13 @@ interface Attempt {
  * skips its log only until it has first caught up after its start, and only if it serves no watch.
  */
 export class SnapshotShortcut {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly peerFrames: PeerFrames = {
     kinds: [PeerKind.snapshotOffer],
     handle: (from, _kind, ...frame) => this.handle(from, decodeSnapshotOffer(...frame)),
   };
   readonly #deps: SnapshotShortcutDeps;
-  #offerDueMs = 0;
+  #offerDueMs = -Infinity;
   /** An entry that was the last one at `sinceMs`. It is replaced once it is committed. */
   #awaited = { index: 0, sinceMs: 0 };
   #attempt: Attempt | null = null;
@@ -126,6 +128,10 @@ export class SnapshotShortcut {
     } else if (from !== core.leader) return;
     else if (this.#attempt === null) this.#consider(from, offer);
     else this.#attempt.offeredMs = options.runtime.now();
+  }
+
+  nextVisitMs(): number {
+    return this.#attempt !== null || this.#deps.peerBacklogs.all.size > 0 ? 0 : Infinity;
   }
 
   turn(nowMs: number): void {

@@ -25,6 +25,8 @@ import { TurnsLayer } from './layer.ts';
 import { isDisposable } from '../../machine/dispose.ts';
 import { closeMachine } from '../0-base/opened/machine-owner.ts';
 import { abandonedWorkEnded } from '../../machine/shared/abandoned-work.ts';
+import { Cause } from '../0-base/loop/cause.ts';
+import { Agenda } from './agenda.ts';
 
 /**
  * The components of a node, which together execute what the core decides. `Turn` and `PeerEvents` drive them.
@@ -41,6 +43,7 @@ export class Driver extends TurnsLayer implements CommonDeps, LogNews {
     Object.entries(this).filter(([, value]) => !this.given.has(value)),
     HOOK_ORDER,
   );
+  readonly agenda: Agenda = new Agenda(this.loop, this.components, this.options.heartbeatMs / 2);
 
   /** Why the node failed; null if it has not. */
   failure: NodeFailure | null = null;
@@ -73,7 +76,7 @@ export class Driver extends TurnsLayer implements CommonDeps, LogNews {
    * ack has left.
    */
   onDurable(ticket: number, forMs: number, acked: number): void {
-    this.loop.wake();
+    this.loop.wakeFor(Cause.log);
     this.records.durableTicket = ticket;
     this.health.durable(ticket, forMs);
     try {
@@ -86,6 +89,7 @@ export class Driver extends TurnsLayer implements CommonDeps, LogNews {
 
   /** Called when the log has checked how much space the disk has. */
   onSpace(space: DiskSpace): void {
+    this.loop.notice();
     this.reclaimer.measured();
     this.spaceWatcher.measured(space);
   }

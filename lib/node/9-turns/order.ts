@@ -1,33 +1,58 @@
 /** The order in which a node calls its hooks. Components are named by their fields in the layers. */
 import type { HookOrder } from '../0-base/hooks/components.ts';
 
-/** The `turn` hooks that run first, directly after the pager has done its work. */
-export const STORAGE_TURNS: readonly string[] = [
-  'dataRepair',
-  // The reclaimer uses the free space that the watcher has just reviewed.
-  'spaceWatcher',
-  'reclaimer',
-];
-
-/** The `turn` hooks that run next, before the node expires requests and releases memory. */
-export const GUARD_TURNS: readonly string[] = [
-  'roleWatcher',
-  'leadingTerm',
-  'levelWatch',
-  'logRepair',
-  'quarantine',
-  'fileWatch',
-  'wallTimer',
-  'keyCeiling',
-  'memory',
-  // This tells the peers what the components above have found.
-  'reportSender',
-];
+/** The components that each stage of a turn visits, if they are awake. `Turn` runs the stages in this order. */
+export const TURN_STAGES = {
+  /** Before the core is drained, so that what they propose or ask leaves in the same turn. */
+  propose: [
+    'health',
+    'handOver',
+    'deferredWrites',
+    'activation',
+    'earlyCalls',
+    'pipeline',
+    'machineTimer',
+    'commitInterest',
+  ],
+  /** After entries were applied, unless a hold stops reads. */
+  answerWaiting: ['waiting', 'waiters', 'deferredWrites'],
+  answerPolls: ['polls'],
+  /** After the replies have left. Add a new component at the end, unless another depends on its result. */
+  maintain: [
+    'paging',
+    'dataRepair',
+    'spaceWatcher',
+    // The reclaimer uses the free space that the watcher has just reviewed.
+    'reclaimer',
+    'roleWatcher',
+    'leadingTerm',
+    'levelWatch',
+    'logRepair',
+    'quarantine',
+    'fileWatch',
+    'wallTimer',
+    'keyCeiling',
+    'memory',
+    // This tells the peers what the components above have found.
+    'reportSender',
+    'sweeper',
+    'recordRelease',
+    'backlog',
+    'peerBacklogs',
+    'shortcut',
+    'telemetry',
+    'services',
+    'links',
+    'laggards',
+    'stops',
+    'successors',
+  ],
+  /** These may take long, because they resume the reading of sockets or start a snapshot. So they follow the last flush. */
+  resume: ['admission', 'snapshots', 'rounds'],
+} as const;
 
 /** `dataRepair` and `services` are groups. They are listed even for hooks that no member has, so that a new one is not skipped. */
 export const HOOK_ORDER: HookOrder = {
-  // These run last. Add a new component here, unless one of those above depends on its result.
-  turn: ['backlog', 'peerBacklogs', 'shortcut', 'telemetry', 'services', 'links', 'laggards', 'stops'],
   peerUp: [
     'successors',
     'telemetry',

@@ -22,6 +22,7 @@ import { RemoteSink } from '../4-serve-requests/forwarding/forwarder.ts';
 import { ReplyOutbox } from '../4-serve-requests/forwarding/reply-outbox.ts';
 import type { Driver } from './driver.ts';
 import { isDiscard } from '../../machine/sessions/discard-frame.ts';
+import { ANY_CAUSE, Cause, type Causes } from '../0-base/loop/cause.ts';
 
 const connectChannel = eventChannel('cordwood:peer:connect');
 const disconnectChannel = eventChannel('cordwood:peer:disconnect');
@@ -30,12 +31,14 @@ const disconnectChannel = eventChannel('cordwood:peer:disconnect');
  * How far a leader exceeds its own limit for forwarded requests, because their senders cannot be held back otherwise.
  */
 const FORWARD_SLACK = 2;
-/** The messages that confirm linearizable reads. */
-const READ_MESSAGES: ReadonlySet<Message['kind']> = new Set([
-  'readRequest',
-  'readResponse',
-  'heartbeat',
-  'heartbeatAck',
+/** The messages of ordinary reads and writes. Any other concerns all components. */
+const CAUSES: ReadonlyMap<Message['kind'], Causes> = new Map([
+  ['append', Cause.log],
+  ['appendAck', Cause.log],
+  ['readRequest', Cause.read],
+  ['readResponse', Cause.read],
+  ['heartbeat', Cause.read],
+  ['heartbeatAck', Cause.read],
 ]);
 
 /** Reacts to what happens on the connections with the other members, and hands their frames to the parts they are for. */
@@ -166,6 +169,7 @@ export class PeerEvents implements TransportEvents {
       return;
     }
     const { answers, components, forwarder, loop, telemetry, receiver, reports } = this.#driver;
+    if (kind !== PeerKind.forward && kind !== PeerKind.forwardReply) loop.notice();
     // These frames concern several components. Any other frame has one owner, which claims it in `peerFrames`.
     switch (kind) {
       case PeerKind.forward:
@@ -175,7 +179,7 @@ export class PeerEvents implements TransportEvents {
         const token = decodeForward(bytes, start, end);
         const more = moreReplies(bytes, start);
         forwarder.replied(from, token, bytes, start + FORWARD_HEADER_BYTES, end, more);
-        loop.wake();
+        loop.wakeFor(Cause.write);
         break;
       }
       case PeerKind.report: {
@@ -210,8 +214,7 @@ export class PeerEvents implements TransportEvents {
   #receive(from: NodeId, message: Message, bytes: Uint8Array, recordsAt: number): void {
     if (message.kind === 'appendAck' && this.#changesNothing(from, message)) return;
     const { backlog, core, lastEntries, log, loop, options, records, roleWatcher, space } = this.#driver;
-    if (READ_MESSAGES.has(message.kind)) loop.wakeForReads();
-    else loop.wake();
+    loop.wakeFor(CAUSES.get(message.kind) ?? ANY_CAUSE);
     // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
     // lost.
     if (message.kind === 'refetch') log.poll();
@@ -258,7 +261,7 @@ export class PeerEvents implements TransportEvents {
     if (loop.due || message.rejected || message.term !== core.term || !this.#isAtRest()) return false;
     core.clock(loop.now);
     core.receive(from, message);
-    if (!this.#isAtRest()) loop.wake();
+    if (!this.#isAtRest()) loop.wakeFor(Cause.log);
     return true;
   }
 

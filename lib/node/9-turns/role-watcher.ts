@@ -14,16 +14,19 @@ import type { Forwarder } from '../4-serve-requests/forwarding/forwarder.ts';
 import type { SnapshotTransfers } from '../3-apply-writes/snapshots/snapshot-transfers.ts';
 import type { Environment } from '../0-base/opened/environment.ts';
 import type { Telemetry } from '../8-api/telemetry/telemetry.ts';
+import type { Applier } from '../3-apply-writes/apply/applier.ts';
+import { type Causes, NO_CAUSE } from '../0-base/loop/cause.ts';
 
 const roleChannel = eventChannel('cordwood:node:role');
 const electionChannel = eventChannel('cordwood:node:election');
 
 export interface RoleWatcherDeps extends Pick<
   CommonDeps,
-  'core' | 'replies' | 'registry' | 'reports' | 'options' | 'failed'
+  'core' | 'loop' | 'replies' | 'registry' | 'reports' | 'options' | 'failed'
 > {
   readonly admin: Admin;
   readonly admission: Admission;
+  readonly applier: Pick<Applier, 'applied'>;
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
   readonly peerSender: PeerSender;
@@ -40,6 +43,7 @@ export interface RoleWatcherDeps extends Pick<
  * old ones.
  */
 export class RoleWatcher {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: RoleWatcherDeps;
   #role: Role = 'follower';
   #term: Term = 0;
@@ -51,14 +55,24 @@ export class RoleWatcher {
     this.#config = deps.core.config;
   }
 
-  turn(): void {
-    this.followRole();
+  /**
+   * All components stay awake from a change of the leader or of the members until this node has applied it. So none of them has to
+   * watch for the steps in between.
+   */
+  nextVisitMs(): number {
+    const { applier, core } = this.#deps;
+    const { applied } = applier;
+    const isLed = core.leader !== 0 && !core.transferring && core.hardStateDurable;
+    const hasApplied = applied >= core.configIndex && core.termAt(applied) === core.term;
+    return isLed && hasApplied && !core.quarantined && !core.installing ? Infinity : 0;
   }
 
   followRole(): void {
     const { admin, admission, catchUp, core, forwarder, leaderWatch, telemetry } = this.#deps;
     this.#deps.timeline.followElection();
     if (core.role === this.#role && core.term === this.#term && core.leader === this.#leader) return;
+    // A timeout may have changed the role after some components of this turn were skipped.
+    this.#deps.loop.wake();
     const oldLeader = this.#leader;
     this.#role = core.role;
     this.#term = core.term;
@@ -82,6 +96,7 @@ export class RoleWatcher {
     const { core, environment, failed, leaderWatch, options, registry, telemetry } = this.#deps;
     const { config, configIndex } = core;
     if (config === this.#config) return;
+    this.#deps.loop.notice();
     this.#config = config;
     telemetry.followMembers();
     registry.follow(config, configIndex);

@@ -3,6 +3,7 @@ import type { CommonDeps } from '../1-sensors/common-deps.ts';
 import type { ReportSender } from '../6-maintenance/report-sender.ts';
 import type { SpaceGuard } from '../1-sensors/disk-space/space-guard.ts';
 import type { Telemetry } from '../8-api/telemetry/telemetry.ts';
+import { Cause, type Causes } from '../0-base/loop/cause.ts';
 
 export interface SpaceWatcherDeps extends Pick<CommonDeps, 'id' | 'wake'> {
   readonly space: Pick<SpaceGuard, 'low' | 'record' | 'review'>;
@@ -12,6 +13,7 @@ export interface SpaceWatcherDeps extends Pick<CommonDeps, 'id' | 'wake'> {
 
 /** Tells the peers and the event log when the disk has become nearly full, or has space again. */
 export class SpaceWatcher {
+  readonly wakesOn: Causes = Cause.state;
   readonly #deps: SpaceWatcherDeps;
 
   constructor(deps: SpaceWatcherDeps) {

@@ -7,11 +7,22 @@ const NOTHING: HeldMemory = { heap: 0, buffers: 0 };
 export class SimMemory implements ProcessMemory {
   readonly atStart: HeldMemory = NOTHING;
   readonly heapLimitBytes: number = Infinity;
-  imposedFill: number | undefined = 0;
+  /** @internal Called when `imposedFill` has been set. */
+  onFill: () => void = () => undefined;
   /** How much data a node keeps in memory. The rest is in page files. It takes effect at the next start. */
   imposedCacheBytes: number | undefined = Infinity;
+  #imposedFill: number | undefined = 0;
   #limitBytes: number = 2 ** 32;
   #stateOf: (() => ReplicatedState | undefined) | null = null;
+
+  get imposedFill(): number | undefined {
+    return this.#imposedFill;
+  }
+
+  set imposedFill(fill: number | undefined) {
+    this.#imposedFill = fill;
+    this.onFill();
+  }
 
   /**
    * @internal From the next start on, the memory also fills up automatically: the process holds what its state says it does.

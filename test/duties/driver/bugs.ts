@@ -95,8 +95,8 @@ export const driverBugs: readonly PlantedBug[] = [
   ...bugsIn('read', 'node/9-turns/turn', {
     'a read does not wait for its index': ['reads.confirmed(token, index)', 'reads.confirmed(token, 0)'],
     'a read waits only for the commit': [
-      'return reads.serve(state, applier.applied);',
-      'return reads.serve(state, this.#driver.core.commitIndex);',
+      'reads.serve(state, applier.applied);',
+      'reads.serve(state, this.#driver.core.commitIndex);',
     ],
   }),
   ...bugsIn('read', 'node/4-serve-requests/reads/pending-reads', {

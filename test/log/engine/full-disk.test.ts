@@ -171,11 +171,11 @@ t.test('a log that writes fast reports the low mark before the room below it is 
   t.ok(made.disk.space().freeBytes > 0.8 * lowSpaceBytes);
 });
 
-t.test('a write is durable before the free space is checked', async (t) => {
+t.test('the free space is reported while a write is being synced', async (t) => {
   const made = rig(() => undefined, { lowSpaceBytes: 16, spaceIntervalMs: 1000 });
   made.append(1);
   made.scheduler.step();
-  t.strictSame([made.durable, made.reported], [[], []]);
+  t.strictSame([made.durable, made.reported.length], [[], 1]);
   made.scheduler.step();
   t.strictSame([made.durable, made.reported.length], [[1], 1]);
 });

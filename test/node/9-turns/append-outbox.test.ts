@@ -97,7 +97,7 @@ t.test('a former leader does not send entries that it was still reading from dis
     telemetry: { followLeader: () => undefined },
   };
   const parts = { core, peerSender, pipeline, ...others } as unknown as RoleWatcherDeps;
-  const roleWatcher = new RoleWatcher(parts);
+  const roleWatcher = new RoleWatcher(Object.assign(parts, { loop: { wake: () => undefined } }));
   roleWatcher.followRole();
 
   const append: Append = {

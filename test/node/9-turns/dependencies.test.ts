@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '../../support/tap.ts';
-import { GUARD_TURNS, HOOK_ORDER, STORAGE_TURNS } from '../../../lib/node/9-turns/order.ts';
+import { HOOK_ORDER, TURN_STAGES } from '../../../lib/node/9-turns/order.ts';
 import { Rig } from '../../duties/driver/rig.ts';
 import { root } from '../../support/root.ts';
 
@@ -38,21 +38,9 @@ t.test('no component is an optional dependency, whose absence would skip a check
 });
 
 t.test('each ordered hook is listed once in order.ts, unless it has a fixed place in the code', async (t) => {
-  const inPhasesOfTurn = [
-    'handOver',
-    'activation',
-    'earlyCalls',
-    'machineTimer',
-    'commitInterest',
-    'waiting',
-    'waiters',
-    'admission',
-    'rounds',
-  ];
   const rankedByExplain = ['dataRepair', 'fileWatch', 'memory', 'activation', 'answers'];
   const onDataLane = ['rounds'];
   const called = {
-    turn: [...STORAGE_TURNS, ...GUARD_TURNS, ...HOOK_ORDER.turn!, ...inPhasesOfTurn],
     peerUp: [...HOOK_ORDER.peerUp!, ...onDataLane],
     peerDown: [...HOOK_ORDER.peerDown!, ...onDataLane],
     snapshotInstalled: [...HOOK_ORDER.snapshotInstalled!],
@@ -62,4 +50,11 @@ t.test('each ordered hook is listed once in order.ts, unless it has a fixed plac
     const owners = components.flatMap(([name, component]) => (hook in component ? name : []));
     t.strictSame(names.sort(), owners.sort(), hook);
   }
+});
+
+t.test('each component that takes turns is in a stage', async (t) => {
+  const hooks = ['turn', 'nextTurnMs', 'nextVisitMs', 'turnTakers'];
+  const takers = components.flatMap(([name, value]) => (hooks.some((hook) => hook in value) ? name : []));
+  takers.push('deferredWrites'); // A part of `admission`.
+  t.strictSame([...new Set(Object.values(TURN_STAGES).flat())].sort(), takers.sort());
 });

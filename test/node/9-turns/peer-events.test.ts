@@ -28,7 +28,7 @@ t.test(
       links: { of: () => ({}) },
       transport: { receivedBytes: (peer: number) => (peer === 2 ? 100 : 0) },
       forwarder: { lost: (peer: number) => lost.push(peer) },
-      loop: { wake: ignore },
+      loop: { wake: ignore, notice: ignore },
       rounds: { peerUp: ignore },
       admin: { relay: { endWaits: ignore } },
     } as unknown as Driver);

@@ -28,6 +28,7 @@ export class LinkRun {
 
   static async start(settings: Omit<SimulationOptions, 'machine'>): Promise<LinkRun> {
     const simulation = new Simulation({
+      checksSleep: settings.seed % 2 === 0,
       ...settings,
       machine: () => new StackMachine(),
       options: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 64 << 20, ...settings.options },

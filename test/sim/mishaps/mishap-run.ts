@@ -70,6 +70,7 @@ export class ShopCluster {
       options,
       machine: () => builtInMachine(),
       hasWholeDirectories: true,
+      checksSleep: seed % 2 === 0,
     });
   }
 

@@ -84,6 +84,7 @@ export class Deployment {
     this.simulation = new Simulation({
       seed,
       trace,
+      checksSleep: seed % 2 === 0,
       nodes: options.nodes ?? 3,
       machine: (id) => (this.codes.get(id) ?? machine ?? builtInMachine)(),
       onDiverged: machine && (() => undefined),

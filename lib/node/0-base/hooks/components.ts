@@ -1,5 +1,5 @@
 import { invariant } from '../../../core/invariant.ts';
-import { having, HookGroup, type NodeHooks } from './hooks.ts';
+import { having, HookGroup, type NodeHooks, type TurnHooks, turnTakersOf } from './hooks.ts';
 
 /** For the hooks whose order matters: the names of the components to call. Other hooks are called wherever they exist. */
 export type HookOrder = Readonly<Partial<Record<keyof NodeHooks, readonly string[]>>>;
@@ -19,10 +19,12 @@ export class Components extends HookGroup {
     this.#byName = byName;
   }
 
-  /** Returns a group that calls `turn` of the named components, in this order. */
-  stage(names: readonly string[]): Pick<HookGroup, 'turn'> {
-    const members = names.map((name) => ownerOf(this.#byName, name, 'turn'));
-    return new HookGroup(() => members);
+  /** Returns what takes turns in the named component. */
+  turnTakersOf(name: string): readonly TurnHooks[] {
+    const takers = turnTakersOf(this.#byName.get(name) ?? {});
+    const isGroup = this.#byName.get(name) instanceof HookGroup;
+    invariant(isGroup || takers.length > 0, 'INTERNAL', `there is no component "${name}" that takes turns`);
+    return takers;
   }
 
   /** Closes all components concurrently, so that none keeps working while another is slow. Waits for all, even if one fails. */

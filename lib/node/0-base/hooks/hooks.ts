@@ -1,12 +1,23 @@
 import type { Index, NodeId } from '../../../core/types.ts';
 import type { Finding } from '../../../util/finding.ts';
+import type { Causes } from '../loop/cause.ts';
 
 /** The hooks that the components and the services of a node share. A hook must exist when its owner is constructed. */
 export interface NodeHooks {
-  /** Called in every turn, after committed entries were applied, so it must be cheap. */
+  /** Does the work that is due. Called in the turns that `wakesOn` selects, and in all that a deadline or a rare event causes. */
   turn?(nowMs: number): void;
-  /** Returns when a turn is needed even if nothing happens, or `Infinity`. Called after every turn, so it must be cheap. */
+  /**
+   * The causes that can give the owner work, or move its deadlines. Default: all. This and the two deadlines are read only at the
+   * end of a turn that has woken the owner, so whatever else changes them must call `TurnLoop.wake` or `notice`.
+   */
+  readonly wakesOn?: Causes;
+  /** Returns when a turn is needed even if nothing happens, or `Infinity`. */
   nextTurnMs?(nowMs: number): number;
+  /**
+   * Returns from when on a turn must visit all components, if one takes place anyway. An owner returns 0 during rare work that
+   * others depend on, such as a repair.
+   */
+  nextVisitMs?(nowMs: number): number;
   /** Frames from other nodes, by `PeerKind`. A handler throws `PROTOCOL_ERROR` to close the connection. */
   readonly peerFrames?: PeerFrames;
   /** Called when the control lane to a peer has been connected. */
@@ -31,6 +42,9 @@ export interface FrameHandler<Args extends unknown[]> {
   readonly handle: (...args: Args) => void;
 }
 
+/** What `Agenda` needs of a component. */
+export type TurnHooks = Pick<NodeHooks, 'turn' | 'wakesOn' | 'nextTurnMs' | 'nextVisitMs'>;
+
 export type PeerFrames = FrameHandler<[from: NodeId, kind: number, ...frame: Frame]>;
 
 export type Having<Owner, Hook extends keyof Owner> = Required<Pick<Owner, Hook>>;
@@ -42,12 +56,21 @@ export function having<Owner, Hook extends keyof Owner>(
   return all.filter((one) => one[hook] !== undefined) as Having<Owner, Hook>[];
 }
 
-/** Calls each hook on the members that have it. A group has the same hooks, so it can be a member of another group. */
+/** Returns the members of a group, or `owner` itself, as far as they take turns. */
+export function turnTakersOf(owner: NodeHooks): readonly TurnHooks[] {
+  if (owner instanceof HookGroup) return owner.turnTakers;
+  return 'turn' in owner || 'nextTurnMs' in owner || 'nextVisitMs' in owner ? [owner] : [];
+}
+
+/**
+ * Calls each hook on the members that have it. A group has the same hooks, so it can be a member of another group. Only the hooks
+ * of turns are left to `Agenda`, which visits each member by itself.
+ */
 export class HookGroup implements NodeHooks {
   readonly peerFrames: PeerFrames;
+  /** The members that take turns, in their order. */
+  readonly turnTakers: readonly TurnHooks[];
   readonly #frameHandlers: ReadonlyMap<number, PeerFrames['handle']>;
-  readonly #turn: readonly ((nowMs: number) => void)[];
-  readonly #nextTurnMs: readonly ((nowMs: number) => number)[];
   readonly #peerUp: readonly Having<NodeHooks, 'peerUp'>[];
   readonly #peerDown: readonly Having<NodeHooks, 'peerDown'>[];
   readonly #snapshotTaken: readonly Having<NodeHooks, 'snapshotTaken'>[];
@@ -58,9 +81,7 @@ export class HookGroup implements NodeHooks {
   constructor(membersFor: (hook: keyof NodeHooks) => readonly NodeHooks[]) {
     const ownersOf = <Hook extends keyof NodeHooks>(hook: Hook): Having<NodeHooks, Hook>[] =>
       having(membersFor(hook), hook);
-    // These two run in every turn. Binding them saves a method lookup that V8 cannot cache across so many classes.
-    this.#turn = ownersOf('turn').map((owner) => owner.turn.bind(owner));
-    this.#nextTurnMs = ownersOf('nextTurnMs').map((owner) => owner.nextTurnMs.bind(owner));
+    this.turnTakers = membersFor('turn').flatMap(turnTakersOf);
     this.#peerUp = ownersOf('peerUp');
     this.#peerDown = ownersOf('peerDown');
     this.#snapshotTaken = ownersOf('snapshotTaken');
@@ -68,16 +89,6 @@ export class HookGroup implements NodeHooks {
     this.#findings = ownersOf('findings');
     this.#frameHandlers = byKind(ownersOf('peerFrames').map(({ peerFrames }) => peerFrames));
     this.peerFrames = { kinds: [...this.#frameHandlers.keys()], handle: this.handlePeerFrame.bind(this) };
-  }
-
-  turn(nowMs: number): void {
-    for (const turn of this.#turn) turn(nowMs);
-  }
-
-  nextTurnMs(nowMs: number): number {
-    let dueMs = Infinity;
-    for (const nextTurnMs of this.#nextTurnMs) dueMs = Math.min(dueMs, nextTurnMs(nowMs));
-    return dueMs;
   }
 
   /** Returns false if no member handles frames of this kind. */

@@ -3,13 +3,13 @@ import type { RaftCore } from '../../../core/raft-core.ts';
 import type { LogStore } from '../../../log/log-store.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { type Runtime, throwIfAborted } from '../../../util/runtime.ts';
+import { ANY_CAUSE, type Causes, NO_CAUSE } from './cause.ts';
 
 export const STOPPING = 'the node is stopping';
 
 /** The steps of a turn. */
 export interface TurnSteps {
-  /** `isForReads`: nothing but `wakeForReads` has asked for this turn. */
-  run(isForReads: boolean): void;
+  run(): void;
   /** Called when no turn follows. */
   cancel(): void;
 }
@@ -29,13 +29,14 @@ interface TurnLoopDeps {
 export class TurnLoop {
   /** The clock and event loop that drive the turns. */
   readonly runtime: Runtime;
+  /** The causes of the running turn, to which its steps add what they do. */
+  causes: Causes = NO_CAUSE;
   readonly #deps: TurnLoopDeps;
   readonly #watchers = new Set<() => void>();
   #steps: TurnSteps | null = null;
   #turns = 0;
   #due = false;
-  /** True from a call of `wake` until the turn that follows it. */
-  #needsFullTurn = false;
+  #nextCauses: Causes = ANY_CAUSE;
   #isInTurn = false;
   #stopped = false;
 
@@ -78,14 +79,28 @@ export class TurnLoop {
     this.#steps = steps;
   }
 
-  /** Called when something has happened: a turn follows when the I/O that is ready has been read. */
-  wake(): void {
-    this.#needsFullTurn = true;
-    this.wakeForReads();
+  /** The causes of the next turn, so far. */
+  get nextCauses(): Causes {
+    return this.#nextCauses;
   }
 
-  /** Like `wake`, for an event that normally only advances linearizable reads. The turn may then skip its other steps. */
-  wakeForReads(): void {
+  /**
+   * Called after a change that any component may depend on, but that needs no turn of its own. The rest of this turn and the
+   * next turn visit all components.
+   */
+  notice(): void {
+    this.causes = this.#nextCauses = ANY_CAUSE;
+  }
+
+  /** Called when something has happened: a turn that visits all components follows when the I/O that is ready has been read. */
+  wake(): void {
+    this.wakeFor(ANY_CAUSE);
+  }
+
+  /** Like `wake`, but the turn visits only the components that `causes` concern. */
+  wakeFor(causes: Causes): void {
+    this.causes |= causes;
+    this.#nextCauses |= causes;
     if (this.#due || this.#stopped) return;
     this.#due = true;
     this.#deps.core.clock(this.now);
@@ -123,7 +138,7 @@ export class TurnLoop {
   /** Takes a turn without the event loop. Returns false if the caller is inside a turn, as a listener of the node is. */
   turnNow(): boolean {
     if (this.#isInTurn) return false;
-    this.#needsFullTurn = true;
+    this.notice();
     this.#takeTurn();
     return true;
   }
@@ -132,11 +147,12 @@ export class TurnLoop {
     this.#turns++;
     this.#isInTurn = true;
     this.pollLog();
-    const isForReads = !this.#needsFullTurn;
-    this.#due = this.#needsFullTurn = false;
+    this.causes = this.#nextCauses;
+    this.#nextCauses = NO_CAUSE;
+    this.#due = false;
     if (this.#stopped) return;
     try {
-      this.#steps?.run(isForReads);
+      this.#steps?.run();
     } catch (error) {
       this.#deps.failed(error as Error);
     }

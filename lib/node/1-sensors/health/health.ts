@@ -1,6 +1,7 @@
 import { eventChannel } from '../../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { Latency } from './latency.ts';
+import { Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 const slowSyncChannel = eventChannel('cordwood:log:slow-sync');
 
@@ -15,6 +16,7 @@ export type HealthDeps = Pick<CommonDeps, 'core' | 'holds' | 'options'>;
 
 /** Watches this node's own disk and event loop. `HandOver` acts on what it finds. */
 export class Health {
+  readonly wakesOn: Causes = Cause.log | Cause.state;
   /** How long writes took to become durable. */
   readonly sync: Latency = new Latency();
   readonly #deps: HealthDeps;
@@ -41,8 +43,11 @@ export class Health {
     this.#electionTimeoutMs = deps.options.electionTimeoutMs;
   }
 
-  /** When `check` should run next, in whatever turn comes then. */
-  get dueMs(): number {
+  turn(nowMs: number): void {
+    if (nowMs >= this.#checkDueMs) this.check(nowMs);
+  }
+
+  nextVisitMs(): number {
     return this.#checkDueMs;
   }
 

@@ -1,6 +1,7 @@
 import type { RaftCore } from '../../../core/raft-core.ts';
 import type { Index, NodeId } from '../../../core/types.ts';
 import type { TurnLoop } from '../../0-base/loop/turn-loop.ts';
+import { ANY_BUT_READS, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 interface LaggingFollowersDeps {
   readonly id: NodeId;
@@ -50,6 +51,10 @@ export class LaggingFollowers {
   hasCaughtUp(id: NodeId): boolean {
     const lag = this.#lags.get(id);
     return lag !== undefined && lag.isMeasured && !lag.isLate;
+  }
+
+  get wakesOn(): Causes {
+    return this.#deps.core.role === 'leader' ? ANY_BUT_READS : NO_CAUSE;
   }
 
   turn(): void {

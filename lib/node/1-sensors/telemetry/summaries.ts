@@ -128,7 +128,10 @@ export class Summaries {
     return summary;
   }
 
-  /** Called in each turn, so it must be cheap. */
+  get isWatched(): boolean {
+    return this.#watchers.size > 0;
+  }
+
   turn(nowMs: number): void {
     if (this.#watchers.size === 0) return;
     if (nowMs >= this.#dueMs) this.#tell();

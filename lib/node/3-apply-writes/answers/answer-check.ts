@@ -36,6 +36,7 @@ export interface AnswerCheckDeps extends Pick<
   | 'core'
   | 'holds'
   | 'log'
+  | 'loop'
   | 'machine'
   | 'state'
   | 'registry'
@@ -469,6 +470,8 @@ export class AnswerCheck {
   }
 
   #judge(peer: NodeId, dispute: Dispute): void {
+    // A verdict may follow from an ordinary entry, and changes the holds.
+    this.#deps.loop.notice();
     const { connected, core, id: own } = this.#deps;
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;

@@ -2,6 +2,7 @@ import type { RaftCore } from '../../../core/raft-core.ts';
 import type { Index } from '../../../core/types.ts';
 import type { Applier } from './applier.ts';
 import type { Holds } from '../../0-base/holds/holds.ts';
+import { type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 /** A node with this backlog is behind: it says so, avoids leadership, and may skip its log with a snapshot. */
 export const BEHIND_MS = 1_000;
@@ -33,6 +34,7 @@ const noWork = (): Work => ({ ms: 0, entries: 0, bytes: 0 });
  * may have been of another kind, and a node that keeps up pays nothing for the measurement.
  */
 export class ApplyBacklog {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: ApplyBacklogDeps;
   /** The highest index that a leader has said is committed. Heartbeats name only what the receiver already has. */
   #heardIndex: Index = 0;

@@ -5,6 +5,7 @@ import { type Finding, warning } from '../../../util/finding.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { PeerFrames } from '../../0-base/hooks/hooks.ts';
 import { type ApplyBacklog, backlogText, BEHIND_MS } from './apply-backlog.ts';
+import { type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 /** A shorter backlog is reported as 0, so nodes that keep up send nothing. */
 export const NOTICEABLE_MS: number = BEHIND_MS / 4;
@@ -18,6 +19,7 @@ export interface PeerBacklogsDeps extends Pick<
 
 /** Tells the other nodes this node's `ApplyBacklog`, once per heartbeat while there is one, and knows theirs. */
 export class PeerBacklogs {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly peerFrames: PeerFrames = {
     kinds: [PeerKind.backlog],
     handle: (from, _kind, ...frame) => {
@@ -31,7 +33,7 @@ export class PeerBacklogs {
   readonly #heard = new Map<NodeId, number>();
   /** The peers that were last told of a backlog, and must hear of its end. */
   readonly #told = new Set<NodeId>();
-  #dueMs = 0;
+  #dueMs = -Infinity;
 
   constructor(deps: PeerBacklogsDeps) {
     this.#deps = deps;
@@ -47,6 +49,10 @@ export class PeerBacklogs {
     const { connected } = this.#deps;
     if (!connected.has(peer)) return null;
     return this.#heard.get(peer) ?? 0;
+  }
+
+  nextVisitMs(): number {
+    return this.#told.isDisjointFrom(this.#deps.connected) ? Infinity : 0;
   }
 
   turn(nowMs: number): void {

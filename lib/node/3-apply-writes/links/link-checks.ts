@@ -16,6 +16,7 @@ import { FAILED_STALLS, LinkWatch, ROUNDS_PER_TIMEOUT } from './link-watch.ts';
 import { QuietPauses } from './quiet-pauses.ts';
 import type { Resignations } from '../../1-sensors/peers/resignations.ts';
 import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
+import { ANY_CAUSE, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 /** For how many election timeouts a survey continues after a stall of the leader's data, and after the leader's request. */
 const SURVEY_TIMEOUTS = 3;
@@ -145,6 +146,11 @@ export class LinkChecks {
   #forget(peer: NodeId): void {
     this.#links.delete(peer);
     this.#deps.resignations.forget(peer);
+  }
+
+  /** Data that leaves begins the rounds, which then follow the clock. */
+  get wakesOn(): Causes {
+    return this.#roundDueMs === Infinity ? ANY_CAUSE : NO_CAUSE;
   }
 
   turn(nowMs: number): void {

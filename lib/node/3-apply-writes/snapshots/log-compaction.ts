@@ -46,7 +46,12 @@ export class LogCompaction {
     this.#schedule = schedule;
   }
 
-  /** Called in each turn: drops what was kept for others, once they no longer need it or the disk does. */
+  /** Whether entries are kept for others, so that `turn` may have something to do. */
+  get isWaiting(): boolean {
+    return this.#postponed !== null || this.#isHeldBack || this.#keepsForCopy || this.#keepsForAbsent;
+  }
+
+  /** Drops what was kept for others, once they no longer need it or the disk does. */
   turn(): void {
     const { log, holds, space, transfers } = this.#deps;
     const postponed = this.#postponed;

@@ -11,6 +11,7 @@ import type { PeerFrames } from '../../0-base/hooks/hooks.ts';
 import { waitUntil } from '../../0-base/loop/turn-loop.ts';
 import type { Applier } from '../apply/applier.ts';
 import type { SpaceGuard } from '../../1-sensors/disk-space/space-guard.ts';
+import { ANY_BUT_READS, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 // All times here are counted in election timeouts.
 
@@ -111,6 +112,7 @@ export class SnapshotRounds {
     if (isForPeers && applied === this.#newest) return true;
     if (this.#mayAwaitRound()) {
       this.#wantsSinceMs = Math.min(this.#wantsSinceMs, options.runtime.now());
+      this.#deps.loop.notice();
       return false;
     }
     // Outside a round, a snapshot meant to align with the peers would be at yet another entry, so it is not
@@ -182,7 +184,17 @@ export class SnapshotRounds {
     this.#heard.delete(peer);
   }
 
-  /** Called in each turn, after a snapshot may have been begun. */
+  get wakesOn(): Causes {
+    return this.#stored() < this.#newest ? ANY_BUT_READS : NO_CAUSE;
+  }
+
+  nextVisitMs(): number {
+    return this.#isActive() || this.#isAsked()
+      ? 0
+      : this.#behindSinceMs + this.#pause * this.#deps.options.electionTimeoutMs;
+  }
+
+  /** Called after a snapshot may have been begun. */
   turn(now: number): void {
     const { core, snapshots, state } = this.#deps;
     if (this.#index === 0 && this.#heard.size === 0 && !state.savesByReference) return;

@@ -39,7 +39,7 @@ const SAVED_PER_LOG_BYTE = 1.5;
 const PAUSE_MS = 15;
 /** Pacing ends once no entry has arrived for this long. */
 const QUIET_MS = 100;
-/** The rules are evaluated after this much log or applying, and in every turn if data is paged or files could be freed. */
+/** The rules are evaluated after this much log or applying, and after every entry if data is paged or files could be freed. */
 const LOOK_BYTES = 64 << 10;
 const LOOK_MS = 10;
 
@@ -185,7 +185,7 @@ export class SnapshotSchedule {
     return afterBytes < room.cleaningBytes && afterBytes < this.rewoundBytes;
   }
 
-  /** Called in each turn. Returns whether enough has happened to evaluate the rules again. */
+  /** Returns whether enough has happened to evaluate the rules again. */
   hasChanged(): boolean {
     const { applier, options, state } = this.#deps;
     const { appliedBytes, busyMs } = applier;

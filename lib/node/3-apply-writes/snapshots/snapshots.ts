@@ -36,6 +36,7 @@ import type { SnapshotRounds } from './snapshot-rounds.ts';
 import { SnapshotSchedule } from './snapshot-schedule.ts';
 import { sizeOf } from '../../../machine/faults/callback-faults.ts';
 import type { AnswerCheck } from '../answers/answer-check.ts';
+import { ANY_BUT_READS, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');
@@ -109,7 +110,7 @@ export class Snapshots {
   }
 
   get counts(): SnapshotCounts {
-    // This is read in every turn. A spread that adds a property would make V8 create a new hidden class each time.
+    // This is read after every entry. A spread that adds a property would make V8 create a new hidden class each time.
     const { taken, failed, lastDurationMs } = this.#counts;
     return { taken, failed, lastDurationMs, running: this.#running !== null };
   }
@@ -233,7 +234,24 @@ export class Snapshots {
     this.#deps.wake();
   }
 
-  /** Called in each turn: takes a snapshot if one is due. */
+  get wakesOn(): Causes {
+    const isAhead = this.#deps.applier.applied > this.#deps.core.durableIndex;
+    return isAhead || this.#compaction.isWaiting ? ANY_BUT_READS : Cause.state;
+  }
+
+  nextVisitMs(): number {
+    return this.isRunning || this.#isPressed || this.#deps.space.low ? 0 : Infinity;
+  }
+
+  turn(): void {
+    this.maybeTake();
+  }
+
+  get #isPressed(): boolean {
+    return this.#renewal.due !== null || this.#request !== null || this.#last.failure !== null;
+  }
+
+  /** Takes a snapshot if one is due. */
   maybeTake(): void {
     const { core, applier, rounds, space, state } = this.#deps;
     if (this.#running !== null || this.#isClosed) return;
@@ -249,9 +267,9 @@ export class Snapshots {
     if (index > core.durableIndex || !core.hardStateDurable) return;
     this.#renewal.noteVersion(state.versionIndex);
     if (this.#evacuation.isDue && !this.hasFailed) this.#renewal.need('damage', 0, false);
-    const isPressed = this.#renewal.due !== null || this.#request !== null || this.#last.failure !== null;
     // Most turns end here.
-    if (!isPressed && !space.low && !rounds.isWanted && !rounds.isDue && !this.#schedule.hasChanged()) return;
+    if (!this.#isPressed && !space.low && !rounds.isWanted && !rounds.isDue && !this.#schedule.hasChanged())
+      return;
 
     const reason = snapshotReason(this.#factsAt(index));
     if (reason !== null) {

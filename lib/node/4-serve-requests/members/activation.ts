@@ -26,6 +26,7 @@ import { waitUntil } from '../../0-base/loop/turn-loop.ts';
 import type { BaselineGate } from './baseline-gate.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 import { noteMistake } from '../../../machine/faults/callback-faults.ts';
+import { ANY_CAUSE, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 export interface ActivationOptions {
   /** Check whether the features can be activated, but change nothing. */
@@ -96,11 +97,16 @@ export class Activation {
     );
   }
 
+  get wakesOn(): Causes {
+    const isPending = this.#automatic.length > 0 || this.#versions.length > 0;
+    return isPending || this.#hasOutdatedRecords || this.#deps.baseline.isClosed ? ANY_CAUSE : NO_CAUSE;
+  }
+
   /**
-   * Activates new versions, and the missing features if the machine does not say which commands need them. Called in
-   * each turn of a leader, so it must be cheap.
+   * Activates new versions, and the missing features if the machine does not say which commands need them.
    */
   turn(): void {
+    if (this.#deps.core.role !== 'leader') return;
     this.#beginCluster();
     const { baseline } = this.#deps;
     if (baseline.isClosed && baseline.obstacle === null) this.#propose([]);

@@ -82,7 +82,7 @@ export class ColdQueries {
     return run(state, (this.#reader ??= new QueryReader(files)), bytes, start, end, sink);
   }
 
-  /** Called in each turn in which the state may be read. Returns whether a query waits for its client. */
+  /** Called while the state may be read. Returns whether a query waits for its client. */
   serve(state: ReplicatedState): boolean {
     if (this.#waiting.length === 0) return false;
     const { replies, wake } = this.#deps;

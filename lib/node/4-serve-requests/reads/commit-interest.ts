@@ -2,6 +2,7 @@ import type { Index, Term } from '../../../core/types.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { WaitingQueries } from './waiting-queries.ts';
+import { ANY_CAUSE, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 export interface CommitInterestDeps extends Pick<CommonDeps, 'core' | 'loop' | 'options'> {
   readonly reads: Pick<PendingReads, 'refresh'>;
@@ -23,7 +24,11 @@ export class CommitInterest {
     this.#deps = deps;
   }
 
-  /** Called in each turn, before the reads are passed to the core. */
+  get wakesOn(): Causes {
+    return this.#deps.waiting.count > 0 ? ANY_CAUSE : Cause.wait;
+  }
+
+  /** Called before the reads are passed to the core. */
   turn(nowMs: number): void {
     const { core, loop, options, reads, waiting } = this.#deps;
     if (waiting.count === 0 || core.role !== 'follower' || core.leader === 0) return;

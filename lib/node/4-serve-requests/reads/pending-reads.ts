@@ -93,6 +93,11 @@ export class PendingReads {
     return this.#open !== null;
   }
 
+  /** Whether `serve` may have anything to do. */
+  get mayServe(): boolean {
+    return this.#confirmed.length > 0 || this.#stalled.size > 0 || this.cold.bytes > 0;
+  }
+
   add(bytes: Uint8Array, start: number, end: number, sink: Sink, clock: Clock): void {
     this.#open ??= newGroup(this.#tokens.next(), clock.now, this.#waiting, this.#firstBytes);
     this.#append(this.#open, bytes, start, end, sink);

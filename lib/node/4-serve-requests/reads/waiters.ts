@@ -8,6 +8,7 @@ import type { Stock } from '../../../machine/state-machine.ts';
 import type { CommandWaiters } from '../../../machine/work-context.ts';
 import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
 import { type Watch, Watchlist } from './watchlist.ts';
+import { ANY_BUT_READS, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /** Most memory for clients that wait. Further clients are told to try again. */
 const MAX_BYTES = 16 << 20;
@@ -152,7 +153,11 @@ export class Waiters {
     else this.#byWorker.set(worker, waits);
   }
 
-  /** Calls the clients that can take something now. Called in each turn, after entries were applied. */
+  get wakesOn(): Causes {
+    return this.#lines.size > 0 ? ANY_BUT_READS : Cause.wait;
+  }
+
+  /** Calls the clients that can take something now. Called after entries were applied. */
   turn(nowMs: number): void {
     if (this.#lines.size === 0) return;
     const { core, state, wake } = this.#deps;

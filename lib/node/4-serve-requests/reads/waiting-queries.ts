@@ -8,6 +8,7 @@ import type { Clock } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import { LARGE_ANSWER_BYTES, type Recipient, recipientOf, type Sink } from '../../0-base/loop/replies.ts';
 import { Watchlist } from './watchlist.ts';
+import { ANY_BUT_READS, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /** Most bytes of waiting queries. Each is small. Further clients are told to try again. */
 const MAX_BYTES = 16 << 20;
@@ -75,8 +76,10 @@ export class WaitingQueries {
    * would cause turn after turn, and each would look like a stall. A turn follows the installation anyway.
    */
   nextTurnMs(): number {
-    if (this.#deps.core.installing) return Infinity;
-    return Math.min(this.#queries.nextMs, this.#delay.isActive ? this.#delay.untilMs : Infinity);
+    const { core, state } = this.#deps;
+    if (core.installing) return Infinity;
+    const isDelaying = this.#delay.isActive && state.appliedIndex < core.commitIndex;
+    return Math.min(this.#queries.nextMs, isDelaying ? this.#delay.untilMs : Infinity);
   }
 
   /** Counts the work that a server has yet to do for watchers whose queries have been answered. */
@@ -146,7 +149,11 @@ export class WaitingQueries {
     return true;
   }
 
-  /** Answers the queries that are due. Called in each turn, after entries were applied. */
+  get wakesOn(): Causes {
+    return this.#queries.size > 0 || this.#queries.isBehind ? ANY_BUT_READS : Cause.wait;
+  }
+
+  /** Answers the queries that are due. Called after entries were applied. */
   turn(nowMs: number): void {
     if (this.#queries.size === 0 && !this.#queries.isBehind) return;
     // A removed node receives no further changes.

@@ -5,6 +5,7 @@ import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import { GrowthDetector } from '../../1-sensors/disk-space/growth-detector.ts';
 import { LOW_FILL, MemoryGauge, type MemoryGaugeDeps } from './memory-gauge.ts';
 import type { ProcessMemory } from '../../0-base/process-memory/process-memory.ts';
+import { Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 const MIB = 1 << 20;
 /** Once the memory is full, growth is refused until it is below this. */
@@ -34,13 +35,14 @@ export interface MemoryStatus {
 }
 
 type MemoryGuardDeps = MemoryGaugeDeps &
-  Pick<CommonDeps, 'core' | 'reports' | 'connected' | 'failed' | 'wake'>;
+  Pick<CommonDeps, 'core' | 'reports' | 'connected' | 'failed' | 'loop' | 'wake'>;
 
 /**
  * Keeps the data that cannot be paged within the memory. All nodes hold the same data, so all would be killed together, and
  * again at every start. Instead, commands that add data are refused, like those for a full disk.
  */
 export class MemoryGuard {
+  readonly wakesOn: Causes = Cause.state;
   /** Whether this node has no memory for cache writes. */
   refusesCaches = false;
   readonly #deps: MemoryGuardDeps;
@@ -48,6 +50,8 @@ export class MemoryGuard {
   readonly #gauge: MemoryGauge | undefined;
   #status: MemoryStatus | undefined;
   #dueMs = 0;
+  /** What a simulation had imposed at the last look. */
+  #imposedFill: number | undefined;
   #kernelDueMs = Infinity;
   /** Exists while the memory is full and commands arrive of which the machine does not say whether they add data. */
   #detector: GrowthDetector | null = null;
@@ -98,7 +102,10 @@ export class MemoryGuard {
   get refusal(): string | null {
     const { runtime } = this.#deps.options;
     // A client that has just made room need not wait for the next look.
-    if (this.full && this.#gauge!.isChanged(runtime.now())) this.#look(runtime.now());
+    if (this.full && this.#gauge!.isChanged(runtime.now())) {
+      this.#look(runtime.now());
+      this.#deps.loop.notice();
+    }
     if (this.full) return 'the memory of this node is full';
     const peer = this.#fullVoter();
     if (peer !== undefined) return `the memory of node ${peer} is full`;
@@ -117,9 +124,13 @@ export class MemoryGuard {
     return this.#detector.admits(bytes, start, end);
   }
 
-  /** Called in each turn, after entries have been applied. */
+  /** Called after entries have been applied. */
   turn(nowMs: number): void {
-    if (nowMs >= this.#dueMs || nowMs >= this.nextTurnMs()) this.#look(nowMs);
+    if (nowMs >= this.nextVisitMs() || nowMs >= this.#kernelDueMs) this.#look(nowMs);
+  }
+
+  nextVisitMs(): number {
+    return this.#memory?.imposedFill === this.#imposedFill ? this.#dueMs : 0;
   }
 
   nextTurnMs(): number {
@@ -178,7 +189,8 @@ export class MemoryGuard {
     const roomBytes = Math.min((1 - fill) * Math.min(limitBytes, heapLimitBytes), limitBytes - heldBytes);
     const pauseMs = Math.min(Math.max(roomBytes / BYTES_PER_MS, 2), 1000);
     this.#kernelDueMs = gauge.kernelDueMs;
-    this.#dueMs = imposedFill === undefined ? nowMs + pauseMs : nowMs;
+    this.#dueMs = nowMs + pauseMs;
+    this.#imposedFill = imposedFill;
   }
 }
 

@@ -10,6 +10,7 @@ import { TermFence } from './term-fence.ts';
 import type { Waiters } from '../reads/waiters.ts';
 import { WriteCheck, type WriteCheckDeps } from './write-check.ts';
 import { WriteRouter, type WriteRouterDeps } from './write-router.ts';
+import { ANY_CAUSE, Cause, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 export type AdmissionDeps = WriteCheckDeps &
   WriteRouterDeps &
@@ -57,7 +58,7 @@ export class Admission {
     // Earlier writes that are still held go first. Nothing else keeps the order of unordered commands.
     if (this.#router.mayRelease) this.passOnHeld();
     this.deferred.submit(bytes, start, end, sink);
-    this.#deps.loop.wake();
+    this.#deps.loop.wakeFor(Cause.write);
   }
 
   /** Passes on the writes that have waited for a leader, because there is one now. */
@@ -76,6 +77,13 @@ export class Admission {
     this.#router.expire(now);
   }
 
+  get wakesOn(): Causes {
+    const isHolding = this.#router.heldBytes + this.#measured.heldBytes > 0;
+    if (isHolding || this.awaited || this.#rivals.isActive) return ANY_CAUSE;
+    // A query or an applied commit can give a transaction a hold, but only a leader keeps writes out for it.
+    return Cause.write | Cause.wait | (this.#deps.core.role === 'leader' ? Cause.state : NO_CAUSE);
+  }
+
   /** Called at the end of a turn: passes on the writes that need not wait any longer, and reports room. */
   turn(): void {
     if (this.#router.mayRelease) this.passOnHeld();
@@ -85,11 +93,11 @@ export class Admission {
   }
 
   nextTurnMs(nowMs: number): number {
-    return Math.min(this.#rivals.nextTurnMs(nowMs), this.deferred.dueMs);
+    return this.#rivals.nextTurnMs(nowMs);
   }
 
   close(): void {
-    this.deferred.review(Infinity);
+    this.deferred.turn(Infinity);
     this.#rivals.review();
   }
 

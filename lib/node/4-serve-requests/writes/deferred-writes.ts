@@ -7,6 +7,7 @@ import type { Pipeline } from '../../2-batch-writes/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../../0-base/loop/replies.ts';
 import type { Stage } from './stage.ts';
 import { type Waiters, workerOf } from '../reads/waiters.ts';
+import { ANY_BUT_READS, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /** How long a command waits for another write. */
 const COMMAND_MS = 10;
@@ -57,7 +58,7 @@ export class DeferredWrites implements Stage {
     this.#next = next;
   }
 
-  get dueMs(): number {
+  nextTurnMs(): number {
     return this.#takes.reduce((firstMs, { dueMs }) => Math.min(firstMs, dueMs), Infinity);
   }
 
@@ -77,8 +78,12 @@ export class DeferredWrites implements Stage {
     if (this.#takes.length > 0) this.#makeWay(bytes, start, end);
   }
 
+  get wakesOn(): Causes {
+    return this.#takes.length > 0 ? ANY_BUT_READS : Cause.write;
+  }
+
   /** Passes on the takes whose time is over, or whose worker has been called or has stopped. */
-  review(nowMs: number): void {
+  turn(nowMs: number): void {
     if (this.#takes.length === 0) return;
     const { waiters } = this.#deps;
     const leads = this.#leads;
@@ -100,6 +105,7 @@ export class DeferredWrites implements Stage {
     if (due.length === 0) return;
     this.#takes = this.#takes.filter((take) => !isDue(take));
     for (const take of due) this.#release(take);
+    this.#deps.loop.causes |= Cause.write;
   }
 
   get #leads(): boolean {

@@ -7,6 +7,7 @@ import type { Batch } from '../../2-batch-writes/batcher.ts';
 import type { Pipeline } from '../../2-batch-writes/pipeline.ts';
 import type { Waiters } from '../reads/waiters.ts';
 import type { Admission } from './admission.ts';
+import { ANY_CAUSE, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /** A larger batch means a busy cluster, whose commands should neither be read twice nor wait for a worker. */
 const MAX_COMMANDS = 32;
@@ -18,7 +19,7 @@ const MAX_WAIT_MS = 5;
 /** After waits in which no take arrived, up to this many batches are proposed without waiting. */
 const MAX_SKIPPED = 255;
 
-export interface EarlyCallsDeps extends Pick<CommonDeps, 'state'> {
+export interface EarlyCallsDeps extends Pick<CommonDeps, 'core' | 'state'> {
   readonly pipeline: Pick<Pipeline, 'batcher' | 'holdUntilMs' | 'lastCommitMs'>;
   readonly waiters: Pick<Waiters, 'count' | 'callEarly' | 'has'>;
   readonly admission: Pick<Admission, 'deferred'>;
@@ -48,10 +49,14 @@ export class EarlyCalls {
     this.#deps = deps;
   }
 
-  /** Called in each turn of a leader, before it proposes. */
+  get wakesOn(): Causes {
+    return this.#deps.waiters.count > 0 || this.#batch !== null ? ANY_CAUSE : Cause.wait;
+  }
+
+  /** Called before a leader proposes. */
   turn(nowMs: number): void {
     const { pipeline, waiters } = this.#deps;
-    if (waiters.count === 0 && this.#batch === null) return;
+    if ((waiters.count === 0 && this.#batch === null) || this.#deps.core.role !== 'leader') return;
     const { open } = pipeline.batcher;
     if (open?.runs !== this.#batch) this.#begin(open);
     if (open === null) return;
@@ -64,7 +69,7 @@ export class EarlyCalls {
   /** A worker that was called may have sent its take in advance. Then the batch need not wait for it. */
   #addHeldTakes(nowMs: number): void {
     const { admission, pipeline } = this.#deps;
-    admission.deferred.review(nowMs);
+    admission.deferred.turn(nowMs);
     const { open } = pipeline.batcher;
     if (open?.runs !== this.#batch || open.bodyBytes === this.#readBytes) return;
     // Such a take does not show that a worker can answer a call in time.

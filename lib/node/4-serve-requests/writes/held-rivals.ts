@@ -72,7 +72,7 @@ export class HeldRivals implements Stage {
   }
 
   /** Whether any write may have to wait. */
-  get #isActive(): boolean {
+  get isActive(): boolean {
     return this.#writes.length > 0 || (!this.#deps.state.holds.isEmpty && this.#deps.core.role === 'leader');
   }
 
@@ -82,7 +82,7 @@ export class HeldRivals implements Stage {
   }
 
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    if (this.#isActive) this.#sort(bytes, start, end, sink);
+    if (this.isActive) this.#sort(bytes, start, end, sink);
     else this.#next.submit(bytes, start, end, sink);
   }
 
@@ -91,7 +91,7 @@ export class HeldRivals implements Stage {
     const { loop, state } = this.#deps;
     this.review();
     let from = start;
-    for (let at = start, next: number; at < end && this.#isActive; at = next) {
+    for (let at = start, next: number; at < end && this.isActive; at = next) {
       next = frameEnd(bytes, at);
       if (frameKind(bytes, at) === Kind.keepAlive) this.#makeDue(frameSession(bytes, at));
       if (frameKind(bytes, at) === Kind.openSession || frameKind(bytes, at) === Kind.keepAlive) continue;
@@ -113,10 +113,10 @@ export class HeldRivals implements Stage {
     if (end > from) this.#next.submit(bytes, from, end, sink);
   }
 
-  /** Passes on the writes that need not wait any more. Called in each turn. */
+  /** Passes on the writes that need not wait any more. */
   review(): void {
     const { core, loop, replies, state } = this.#deps;
-    if (!this.#isActive) return;
+    if (!this.isActive) return;
     state.holds.expire(this.#clusterMs);
     const isOver = core.role !== 'leader' || loop.stopped || this.#bytes > MAX_BYTES;
     const isDue = this.#dueMs <= loop.now;

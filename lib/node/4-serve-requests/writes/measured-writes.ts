@@ -61,7 +61,7 @@ export class MeasuredWrites implements Stage {
     if (from < end) this.#held.add(bytes, from, end, sink, loop.now);
   }
 
-  /** Called at the end of each turn. Writes that need not wait any longer go to `earlier`, because this node may no longer lead. */
+  /** Called at the end of a turn. Writes that need not wait any longer go to `earlier`, because this node may no longer lead. */
   review(earlier: Stage): void {
     if (this.#held.bytes === 0) return;
     const { core, loop, pipeline } = this.#deps;

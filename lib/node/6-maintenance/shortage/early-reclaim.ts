@@ -17,6 +17,8 @@ export interface EarlyReclaimDeps extends Pick<CommonDeps, 'log' | 'options' | '
  * log or spare segments could keep even an empty cache from accepting writes.
  */
 export class EarlyReclaim {
+  /** When `turn` stops asking for the release of spare segments; `Infinity` if it does not ask. */
+  releaseEndMs: number = Infinity;
   readonly #deps: EarlyReclaimDeps;
   /** The number of snapshots taken, and the applier's total when the last one began. */
   #last = { taken: 0, appliedBytes: 0 };
@@ -30,7 +32,7 @@ export class EarlyReclaim {
     this.#deps = deps;
   }
 
-  /** Called in each turn. Returns whether the log should release its spare segments now. */
+  /** Returns whether the log should release its spare segments now. */
   turn(now: number): boolean {
     const { applier, log, options, snapshots, space, state } = this.#deps;
     const { taken } = snapshots.counts;
@@ -56,6 +58,8 @@ export class EarlyReclaim {
       if (this.#hasAsked) snapshots.ask('disk nearly full');
     }
     // Only briefly: a full cache can be a permanent state, and the log is slower while it may not preallocate.
-    return isTight && now < (this.#releaseUntilMs ??= now + options.electionTimeoutMs);
+    const releases = isTight && now < (this.#releaseUntilMs ??= now + options.electionTimeoutMs);
+    this.releaseEndMs = releases ? this.#releaseUntilMs! : Infinity;
+    return releases;
   }
 }

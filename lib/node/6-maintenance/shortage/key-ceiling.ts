@@ -5,6 +5,7 @@ import { encodeTrimKeys } from '../../../machine/sessions/keys/trim-frame.ts';
 import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { SpaceGuard } from '../../1-sensors/disk-space/space-guard.ts';
 import type { Admission } from '../../4-serve-requests/writes/admission.ts';
+import { Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /** A key is on disk up to three times: in a page file, in the last snapshot, and in the next. */
 const COPIES = 3;
@@ -26,6 +27,7 @@ export interface KeyCeilingDeps extends Pick<CommonDeps, 'core' | 'state' | 'ele
  * It only stops their growth: a key is forgotten to make room for a newer one, never because other data has filled the disk.
  */
 export class KeyCeiling {
+  readonly wakesOn: Causes = Cause.state;
   readonly #deps: KeyCeilingDeps;
   /**
    * The permitted size of the displaced keys: their actual size, minus any growth for which the disk had no
@@ -37,6 +39,11 @@ export class KeyCeiling {
 
   constructor(deps: KeyCeilingDeps) {
     this.#deps = deps;
+  }
+
+  nextVisitMs(): number {
+    const excessBytes = this.#deps.state.keys.answers.displacedBytes - this.#allowedBytes;
+    return excessBytes < SLACK_BYTES ? Infinity : 0;
   }
 
   turn(now: number): void {

@@ -8,6 +8,7 @@ import { HYSTERESIS, type SpaceGuard } from '../../1-sensors/disk-space/space-gu
 import type { BatchSize } from '../../2-batch-writes/batcher.ts';
 import type { Applier } from '../../3-apply-writes/apply/applier.ts';
 import type { Snapshots } from '../../3-apply-writes/snapshots/snapshots.ts';
+import { Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /* Amounts of spare space, in multiples of the low mark. */
 /** Below this, a turn applies one entry: a few milliseconds of deletions can make tens of megabytes unsaved. */
@@ -53,6 +54,7 @@ export interface SpaceReclaimerDeps extends Pick<
  * the snapshot need.
  */
 export class SpaceReclaimer {
+  readonly wakesOn: Causes = Cause.state;
   readonly #deps: SpaceReclaimerDeps;
   /** Whether entries wait for space that is about to be freed. */
   #awaitsSpace = false;
@@ -102,7 +104,12 @@ export class SpaceReclaimer {
     if (this.#limit < Infinity) this.#deps.wake();
   }
 
-  /** Called in each turn, after `SpaceGuard.review`. */
+  /** Near the end of the disk, nothing sleeps. */
+  nextVisitMs(): number {
+    return this.#limit < Infinity ? 0 : this.#early.releaseEndMs;
+  }
+
+  /** Called after `SpaceGuard.review`. */
   turn(now: number): void {
     const { applier, core, holds, space, state, wake } = this.#deps;
     const { room } = state.pager;

@@ -34,6 +34,7 @@ import { waysOut } from './loss/ways-out.ts';
 import { nextStep, type RepairFacts, type RepairState, type RepairStep, STATE_DURING } from './next-step.ts';
 import type { SnapshotReceiver } from '../../3-apply-writes/snapshots/snapshot-receiver.ts';
 import type { SpaceGuard } from '../../1-sensors/disk-space/space-guard.ts';
+import { Cause, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 export const REPAIRING =
   'a page on disk cannot be read; this node will serve requests again once it has read or repaired the page';
@@ -284,7 +285,16 @@ export class PageRepair implements RepairConstraints {
     return this.#isActive ? Math.max(dueMs, now + 1) : Infinity;
   }
 
-  /** Called in each turn, after entries were applied. */
+  /** `KnownDamage` begins its record when the first page has been written. */
+  get wakesOn(): Causes {
+    return this.#deps.state.pager.files === null || this.#known.isNeeded ? NO_CAUSE : Cause.state;
+  }
+
+  nextVisitMs(): number {
+    return this.#isActive || this.rewind.isWanted || this.#known.isUnsaved ? 0 : Infinity;
+  }
+
+  /** Called after entries were applied. */
   turn(now: number): void {
     const { core, state, wake } = this.#deps;
     const { bad, lost } = state.pager;

@@ -8,6 +8,7 @@ import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import { waitUntil } from '../../0-base/loop/turn-loop.ts';
 import type { Services } from '../../4-serve-requests/services/services.ts';
 import type { Environment } from '../../0-base/opened/environment.ts';
+import { type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 /** The pause between two checks, in election timeouts. A stop waits at most as long for a check. */
 const CHECK_EVERY = 2;
@@ -31,6 +32,7 @@ export interface FileWatchDeps extends Pick<
  * others. Until it has, the node takes no writes as a leader.
  */
 export class FileWatch {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: FileWatchDeps;
   /** The files that the last check has found missing or damaged, and has not rewritten. */
   #gone: readonly LogDamage[] = [];
@@ -106,11 +108,20 @@ export class FileWatch {
     return missed.length === 0 ? [] : [problem('disk', 'FILES_MISSING', `${describe(missed)}. ${text}`)];
   }
 
+  nextVisitMs(): number {
+    return this.#isCheckDue || this.#gone.length > 0 ? 0 : Infinity;
+  }
+
+  get #isCheckDue(): boolean {
+    const { core, log } = this.#deps;
+    return (
+      this.isActive && (core.term !== this.#checked.term || log.snapshots.latest !== this.#checked.snapshot)
+    );
+  }
+
   /** A new term or snapshot is checked at once, because the check also records them in `pages/`. */
   turn(): void {
-    const { core, log } = this.#deps;
-    if (core.term === this.#checked.term && log.snapshots.latest === this.#checked.snapshot) return;
-    if (!this.isActive || this.#running !== null || !core.hardStateDurable) return;
+    if (!this.#isCheckDue || this.#running !== null || !this.#deps.core.hardStateDurable) return;
     if (this.#cancel === null) this.#checkLater();
     this.#begin(false);
   }

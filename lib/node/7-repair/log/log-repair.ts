@@ -12,6 +12,7 @@ import { type EntryCounts, EntryFetch } from './entry-fetch.ts';
 import { EntryQueries, type EntryQueriesDeps, NO_ENTRIES } from './entry-queries.ts';
 import { LogAdoption, type LogAdoptionDeps } from './log-adoption.ts';
 import { logGuesses } from './log-guesses.ts';
+import { type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 export interface LogRepairDeps extends EntryQueriesDeps, LogAdoptionDeps, Pick<CommonDeps, 'clock'> {
   readonly cache: Pick<EntryCache, 'reset'>;
@@ -27,6 +28,7 @@ const PATIENCE_TIMEOUTS = 2;
  * whether the log is rebuilt, and up to which entry. This class also builds the other parts in this folder.
  */
 export class LogRepair {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly counts: EntryCounts & { logCorrections: number };
   readonly peerFrames: PeerFrames;
   readonly #deps: LogRepairDeps;

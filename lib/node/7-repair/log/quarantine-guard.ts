@@ -11,6 +11,7 @@ import type { CommonDeps } from '../../1-sensors/common-deps.ts';
 import type { RequestRefusal } from '../../0-base/holds/node-hold.ts';
 import type { PeerMemory } from '../../0-base/peers/peer-registry.ts';
 import { describeDoubt } from './quarantine-obstacles.ts';
+import { type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 /** After this many election timeouts without a leader, the log explains to the operator what that may mean. */
 const LONELY_TIMEOUTS = 10;
@@ -132,6 +133,7 @@ function endingOf({ environment, log }: Pick<QuarantineDeps, 'environment' | 'lo
  * (lib/core/recovery), and tells the operator why the node waits.
  */
 export class QuarantineGuard {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: QuarantineDeps;
   #reason: string | null;
   #leaving = false;
@@ -207,7 +209,6 @@ export class QuarantineGuard {
     return core.recover(logRepair.members);
   }
 
-  /** Called once in each turn. */
   turn(nowMs: number): void {
     const { core } = this.#deps;
     if (!core.quarantined) return;

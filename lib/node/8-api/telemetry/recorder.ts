@@ -96,7 +96,12 @@ export class Recorder {
     this.#stall = { fromMs: nowMs - durationMs, toMs: nowMs };
   }
 
-  /** Records the seconds that have passed. Called in each turn. */
+  /** When `record` has the next second to record. */
+  get dueMs(): number {
+    return this.#dueMs;
+  }
+
+  /** Records the seconds that have passed. */
   record(nowMs: number): void {
     if (nowMs < this.#dueMs) return;
     const measured = this.#measure();

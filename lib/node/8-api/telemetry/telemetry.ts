@@ -11,6 +11,7 @@ import { EventLog } from '../../1-sensors/telemetry/event-log.ts';
 import { type Measured, Recorder } from './recorder.ts';
 import { Summaries } from '../../1-sensors/telemetry/summaries.ts';
 import type { DeadConnectionDetector } from '../../1-sensors/peers/dead-connection-detector.ts';
+import { ANY_CAUSE, type Causes, NO_CAUSE } from '../../0-base/loop/cause.ts';
 
 type ViewedNode = DescribedNode & {
   readonly view: NodeView;
@@ -63,7 +64,14 @@ export class Telemetry {
     return this.#parts.environment.certificates?.current.cluster ?? null;
   }
 
-  /** Called in each turn, so it must be cheap. */
+  get wakesOn(): Causes {
+    return this.summaries.isWatched ? ANY_CAUSE : NO_CAUSE;
+  }
+
+  nextVisitMs(): number {
+    return this.recorder.dueMs;
+  }
+
   turn(nowMs: number): void {
     this.recorder.record(nowMs);
     if (this.#parts.core.quarantined !== this.#quarantined) this.#followQuarantine();

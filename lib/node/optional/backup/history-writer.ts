@@ -141,7 +141,6 @@ export class HistoryWriter {
     return this.#hasBase ? this.head!.index : 0;
   }
 
-  /** Called in each turn. */
   turn(): void {
     if (this.head === null || this.#leader.lastIndex <= this.head.index) return;
     this.#waitingSinceMs ??= this.#leader.node.clock.read();

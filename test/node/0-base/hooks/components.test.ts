@@ -4,12 +4,14 @@ import { Components } from '../../../../lib/node/0-base/hooks/components.ts';
 
 const componentsOf = (all: unknown[]): Components => new Components(Object.entries(all), {});
 
-t.test('the next turn is the earliest that any component asks for', (t) => {
-  const all = [null, 7, {}, { nextTurnMs: (now: number) => now + 30 }, { nextTurnMs: () => 120 }];
-  t.equal(componentsOf(all).nextTurnMs(50), 80);
-  t.equal(componentsOf(all).nextTurnMs(100), 120);
-  t.equal(componentsOf([{}]).nextTurnMs(100), Infinity);
-  t.end();
+t.test('the members of a group take their turns one by one', async (t) => {
+  const [worker, timer] = [{ turn: () => undefined }, { nextTurnMs: () => 120 }];
+  const components = componentsOf([null, 7, {}, timer, componentsOf([worker, {}, timer]), componentsOf([])]);
+  t.strictSame(components.turnTakersOf('3'), [timer]);
+  t.strictSame(components.turnTakersOf('4'), [worker, timer]);
+  t.strictSame(components.turnTakersOf('5'), []);
+  for (const name of ['2', '6'])
+    t.throws(() => components.turnTakersOf(name), { message: /no component "\d" that takes turns/ });
 });
 
 t.test('all are closed at once, and awaited even if one fails', async (t) => {
@@ -33,13 +35,10 @@ t.test('all are closed at once, and awaited even if one fails', async (t) => {
 
 t.test('hooks are called in the stated order, not in the order of construction', async (t) => {
   const calls: string[] = [];
-  const fields = ['a', 'b', 'c'].map((name) => [name, { turn: () => calls.push(name) }] as const);
-  const components = new Components(fields, { turn: ['c', 'a'] });
-  components.stage(['b']).turn(0);
-  components.turn(0);
-  t.strictSame(calls, ['b', 'c', 'a']);
-  t.throws(() => components.stage(['d']), { message: /no component "d" with the hook turn/ });
-  t.throws(() => new Components(fields, { peerUp: ['a'] }), { message: /"a" with the hook peerUp/ });
+  const fields = ['a', 'b', 'c'].map((name) => [name, { peerUp: () => calls.push(name) }] as const);
+  new Components(fields, { peerUp: ['c', 'a'] }).peerUp(2);
+  t.strictSame(calls, ['c', 'a']);
+  t.throws(() => new Components(fields, { peerDown: ['a'] }), { message: /"a" with the hook peerDown/ });
 });
 
 t.test('a kind of frame has one owner, also across nested groups', async (t) => {

@@ -2,6 +2,7 @@
 import t from '../../../support/tap.ts';
 import { TurnLoop } from '../../../../lib/node/0-base/loop/turn-loop.ts';
 import { ManualRuntime, settle } from '../../support/snapshot-rig.ts';
+import { ANY_CAUSE, Cause } from '../../../../lib/node/0-base/loop/cause.ts';
 
 function rig() {
   const said: string[] = [];
@@ -31,16 +32,33 @@ t.test('events before a turn share it, and the log is read first', async (t) => 
   t.equal(loop.turns, 2);
 });
 
-t.test('a turn is for reads only if no other event shares it', async (t) => {
+t.test('a turn has the causes of all events that share it', async (t) => {
   const { loop } = rig();
-  const turns: boolean[] = [];
-  loop.open({ run: (isForReads) => turns.push(isForReads), cancel: () => undefined });
-  for (const events of [['wakeForReads', 'wake'], ['wake', 'wakeForReads'], ['wakeForReads']] as const) {
-    for (const event of events) loop[event]();
+  const turns: number[] = [];
+  loop.open({ run: () => turns.push(loop.causes), cancel: () => undefined });
+  const { log, read } = Cause;
+  for (const events of [[read], [read], [log, read], [read, ANY_CAUSE], [log]]) {
+    for (const cause of events) loop.wakeFor(cause);
     await settle();
   }
   loop.turnNow();
-  t.strictSame(turns, [false, false, true, false]);
+  t.strictSame(turns, [ANY_CAUSE, read, log | read, ANY_CAUSE, log, ANY_CAUSE], 'the first visits all');
+});
+
+t.test('a notice concerns the rest of its turn and the next one, and causes none', async (t) => {
+  const { loop } = rig();
+  const turns: number[] = [];
+  const run = (): void => {
+    if (loop.turns === 2) loop.notice();
+    turns.push(loop.causes);
+  };
+  loop.open({ run, cancel: () => undefined });
+  for (let turn = 1; turn <= 4; turn++) {
+    loop.wakeFor(Cause.read);
+    await settle();
+    t.strictSame([loop.turns, loop.due], [turn, false]);
+  }
+  t.strictSame(turns, [ANY_CAUSE, ANY_CAUSE, ANY_CAUSE, Cause.read]);
 });
 
 t.test('an error in a turn is reported, and not thrown into the event loop', async (t) => {

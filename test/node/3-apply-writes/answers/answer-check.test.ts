@@ -14,6 +14,7 @@ import { silent } from '../../../../lib/util/logger.ts';
 t.test('answers that differ are a finding until they agree again', async (t) => {
   const config = bootstrapOf([1, 2, 3].map((id) => ({ id, peerAddress: `node${id}:1` })));
   const check = new AnswerCheck({
+    loop: { notice: () => undefined },
     holds: new Holds(),
     core: { config, role: 'leader' },
     state: { timeMs: 1000, answersHash: 7, machine: {}, effects: null },
@@ -40,6 +41,7 @@ t.test('of two voters, the follower stops only if it differs from its leader', a
   const stops = (leader: number, differing: number): boolean => {
     let hasStopped = false;
     const check = new AnswerCheck({
+      loop: { notice: () => undefined },
       holds: new Holds(),
       core: { config, role: 'follower', leader, termAt: () => 1 },
       state: { timeMs: 1000, answersHash: 7, machine: {}, effects: null },
@@ -72,6 +74,7 @@ t.test("a former leader's answer counts even if it arrives after that node's res
       begin: (_failure: Error, index: number) => (stateRepair.wantedIndex = index),
     };
     const check = new AnswerCheck({
+      loop: { notice: () => undefined },
       id: 2,
       holds: new Holds(),
       core,

@@ -64,6 +64,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
   };
   const parts = {
     core,
+    loop: { notice: () => undefined },
     log: { snapshots, compact: (through: number) => compacted.push(through), stats: { segments: 1 } },
     state: {
       versionIndex: 0,

@@ -42,7 +42,7 @@ class Rig {
   readonly laggards = { isLate: () => false };
   /** Whether commands declare their order. */
   declaresOrder = false;
-  readonly loop = { turns: 0, now: 0, stopped: false, wake: () => undefined };
+  readonly loop = { turns: 0, now: 0, stopped: false, wake: () => undefined, wakeFor: () => undefined };
   readonly options = { id: 1, electionTimeoutMs: 100, maxUncommittedBytes: 1000 };
   readonly connected = new Set([2]);
   readonly holds = new Holds();

@@ -11,6 +11,7 @@ import { type Amendment, type Config, EntryKind, type Index } from '../../../../
 import type { LogSlice } from '../../../../log/log-store.ts';
 import { SKIPS_IDS } from '../../../../machine/sessions/refusals.ts';
 import type { CommonDeps } from '../../../1-sensors/common-deps.ts';
+import { type Causes, NO_CAUSE } from '../../../0-base/loop/cause.ts';
 
 export type AmendmentsDeps = Pick<CommonDeps, 'core' | 'holds' | 'state' | 'wake'>;
 
@@ -47,6 +48,7 @@ export function amendmentsIn(slices: Iterable<LogSlice>): ConfigAt[] {
  * also have them in pairs: an open one, which stops each node before the command, and one with the outcome.
  */
 export class Amendments {
+  readonly wakesOn: Causes = NO_CAUSE;
   readonly #deps: AmendmentsDeps;
   /**
    * The configuration at the last check; null if an amendment is unsettled, so that the check must be

@@ -6,6 +6,7 @@ import { DISCARD_LEVEL } from '../../../../machine/engine-levels.ts';
 import { type PagedPart, pagedPartsOf } from '../../../../machine/paged-parts.ts';
 import { type Discard, encodeDiscard } from '../../../../machine/sessions/discard-frame.ts';
 import type { DiscardDeps, RepairOutcomes } from './discard-lost.ts';
+import { Cause, type Causes, NO_CAUSE } from '../../../0-base/loop/cause.ts';
 
 /** The most keys that one entry moves, because no other work can interrupt an entry. */
 const MAX_MOVED = 1000;
@@ -34,6 +35,10 @@ export class LostJobs {
 
   nextTurnMs(): number {
     return this.#deps.core.role === 'leader' ? this.#againMs : Infinity;
+  }
+
+  get wakesOn(): Causes {
+    return this.#deps.core.role === 'leader' ? Cause.state : NO_CAUSE;
   }
 
   turn(now: number): void {

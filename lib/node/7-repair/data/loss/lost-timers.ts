@@ -6,6 +6,7 @@ import type { PagedPart } from '../../../../machine/paged-parts.ts';
 import { encodeDiscard } from '../../../../machine/sessions/discard-frame.ts';
 import { hasAllKeys, PAUSE_MS } from '../../../../machine/timer-pauses.ts';
 import { type DiscardDeps, rangeOf, type RepairOutcomes } from './discard-lost.ts';
+import { Cause, type Causes } from '../../../0-base/loop/cause.ts';
 
 /** With more lost pages than this, all timers of their part stay paused. */
 const MAX_RANGES = 1000;
@@ -32,6 +33,7 @@ interface Series {
  * after it is refused too.
  */
 export class LostTimers {
+  readonly wakesOn: Causes = Cause.state;
   readonly #deps: DiscardDeps;
   readonly #pageRepair: RepairOutcomes;
   /** By the offset of a part's pause: what was proposed last, and when. */

@@ -22,13 +22,13 @@ export class KnownDamage {
   #seen = -1;
   #retryMs = 0;
   /** False as long as the node has nothing that could be damaged. */
-  #isNeeded: boolean;
+  isNeeded: boolean;
 
   constructor(deps: KnownDamageDeps) {
     this.#deps = deps;
     const { bad, files } = deps.state.pager;
     const numbers = attempt(() => deps.environment.savedStates?.readDamaged() ?? []);
-    this.#isNeeded = numbers?.length !== 0;
+    this.isNeeded = numbers?.length !== 0;
     // A list that cannot be read may name any file. `turn` replaces it only after all have been checked.
     for (const number of numbers ?? files?.byNumber.keys() ?? []) {
       const file = files?.byNumber.get(number);
@@ -36,12 +36,16 @@ export class KnownDamage {
     }
   }
 
-  /** Called in each turn in which `PageFetch.isDone` is true. */
+  get isUnsaved(): boolean {
+    return this.isNeeded && this.#deps.state.pager.bad.changes !== this.#seen;
+  }
+
+  /** Called while `PageFetch.isDone` is true. */
   turn(now: number): void {
     const { core, environment, options, state } = this.#deps;
     const { bad, files } = state.pager;
-    this.#isNeeded ||= bad.count > 0 || (files !== null && files.bytes > 0);
-    if (!this.#isNeeded || bad.changes === this.#seen || now < this.#retryMs || core.installing) return;
+    this.isNeeded ||= bad.count > 0 || (files !== null && files.bytes > 0);
+    if (!this.isNeeded || bad.changes === this.#seen || now < this.#retryMs || core.installing) return;
     const numbers = [...new Set(Array.from(bad.all(), ({ file }) => file.number))].sort((a, b) => a - b);
     const write = (): void => environment.savedStates?.writeDamaged(numbers);
     if (numbers.join() !== this.#written && attempt(write) === null) {
