@@ -11,6 +11,13 @@ import { hasNodeFlag, YOUNG_GENERATION } from '../../lib/util/node-flags.ts';
  */
 const GROWTH_PERCENT = 800;
 
+/**
+ * V8's fast compiler, Maglev, takes a function after so many calls, and so many since the types that it sees last changed. The
+ * defaults are 400 and 500. Most functions of a commit run once for it, so with few calls in flight, a new node or leader would
+ * spend many seconds in code that takes twice the time. The threshold of the slow compiler, TurboFan, stays as it is.
+ */
+const EARLY_COMPILATION = '--invocation-count-for-maglev=30 --minimum-invocations-after-ic-update=15';
+
 /** In a container with this much memory, V8 allows the young generation 16 MB. */
 const AMPLE_MIB = 1024;
 
@@ -27,7 +34,7 @@ export function fitV8ToLimit(limitMib: number = Infinity): void {
 }
 
 /**
- * Sets how V8 collects garbage in a process that runs nothing but a node. A setting is skipped if
+ * Sets how V8 collects garbage and compiles in a process that runs nothing but a node. A setting is skipped if
  * the operator has given a related flag.
  *
  * Call this after the program's code has been loaded: if flags differ from those Node was built with, V8 does not use
@@ -35,6 +42,7 @@ export function fitV8ToLimit(limitMib: number = Infinity): void {
  */
 export function tuneV8(): void {
   if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
+  if (!hasNodeFlag(/invocation/)) setFlagsFromString(EARLY_COMPILATION);
   keepYoungSmall();
 }
 

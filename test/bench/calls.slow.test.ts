@@ -6,8 +6,8 @@ import { run } from '../support/run-program.ts';
 
 /** About a tenth above the counts in docs/internals/optimizations.md. Lower them when those fall. */
 const CEILINGS: Record<string, { calls: number; functions: number }> = {
-  'push or pop': { calls: 7900, functions: 1050 },
-  top: { calls: 2150, functions: 460 },
+  'push or pop': { calls: 4400, functions: 960 },
+  top: { calls: 1700, functions: 480 },
 };
 
 t.test('an operation runs no more code than it used to', async (t) => {
