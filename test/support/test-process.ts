@@ -18,5 +18,7 @@ env['AWS_CONFIG_FILE'] = env['AWS_SHARED_CREDENTIALS_FILE'] = 'no-such-file';
 // tap tracks every promise with an async hook, to attribute an uncaught error to a subtest. That doubles the run time of
 // the simulator, which creates millions of promises. Without the hook, an uncaught error still fails the file.
 const inactive: asyncHooks.AsyncHook = { enable: () => inactive, disable: () => inactive };
-asyncHooks.createHook = () => inactive;
+const { createHook } = asyncHooks;
+// The library's own hook has no `destroy`.
+asyncHooks.createHook = (callbacks) => (callbacks.destroy === undefined ? createHook(callbacks) : inactive);
 syncBuiltinESMExports();

@@ -330,9 +330,9 @@ export interface RunSteps<Events = AnyEvents> {
    * received. Write `return run.continueAsNew(input)`.
    *
    * An event counts as received if this call, its `input` or a step that has led to it depends on the event, or if a losing branch of
-   * `run.race` has waited for it and got it. An event that only reached other code, such as a callback, a background loop or the
+   * `run.race` has begun its wait and got it. An event that only reached other code, such as a callback, a background loop or the
    * loser of a `Promise.race`, holds the run, and `resume` delivers it again. If that code has used the event, say so: await the
-   * promise of `waitFor` a second time once the event has come. More than 256 concurrent waits need that too, or `run.map`.
+   * promise of `waitFor` a second time once the event has come. More than 256 concurrent waits need `run.map`.
    */
   continueAsNew(input: unknown): Promise<never>;
 }

@@ -415,6 +415,34 @@ t.test(
         await run.sleep('settle', DAY_MS);
         return run.continueAsNew(await run.uuid());
       },
+      'a loser in each round of a loop': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const [due, stop] = [run.step('due', () => 0), run.waitFor('stop')];
+        for (const round of [1, 2]) {
+          await first(due, stop);
+          await run.sleep(`pause ${round}`, DAY_MS / 2);
+        }
+        return run.continueAsNew(true);
+      },
+      'a loser with a step that the program numbers': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        let steps = 0;
+        const step = (name: string): Promise<number> => run.step(`${name} ${++steps}`, () => 0);
+        const stopped = async (): Promise<unknown> => [await run.waitFor('stop'), await step('time')];
+        await first(stopped(), Promise.resolve());
+        await run.sleep('settle', DAY_MS);
+        await step('report');
+        return run.continueAsNew(true);
+      },
+      'a losing branch that has acted on it': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const stop = run.waitFor('stop');
+        await run.race('race', {
+          work: async () => [await stop, await run.step('charge', () => 0), await run.waitFor('never')],
+          late: () => run.sleep('late', DAY_MS),
+        });
+        return run.continueAsNew(true);
+      },
       'plain, in a helper': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         await first(
@@ -489,6 +517,28 @@ t.test('events that the code has provably used neither hold the run nor come aga
         void wait.then((value) => got.push(value));
         await settle(run);
         if (got.length > 0) await wait;
+      },
+    ],
+    'a second await, after a callback with a numbered step': [
+      1,
+      async (run) => {
+        const wait = run.waitFor('e');
+        void wait.then(() => run.uuid());
+        await settle(run);
+        await run.uuid();
+        await wait;
+      },
+    ],
+    'a value that a concurrent function would throw without': [
+      1,
+      async (run) => {
+        const got: unknown[] = [];
+        const shipped = (async () => {
+          await settle(run);
+          if (got.length === 0) throw new TypeError('no address');
+        })();
+        got.push(await run.waitFor('e'));
+        await shipped;
       },
     ],
     'more items of a map than replays': [

@@ -3,6 +3,7 @@ import type { Execution } from '../execution/execution.ts';
 import { runDry } from '../execution/run-dry.ts';
 import type { Ending } from '../replay/ending.ts';
 import { doubtfulEvents } from '../replay/hold.ts';
+import { ignoreRejections } from '../replay/ignore-rejections.ts';
 import { ReplayWithout, type Withheld } from '../replay/replay-without.ts';
 import { StoredRun } from '../replay/stored-run.ts';
 import type { Step } from '../steps/step.ts';
@@ -16,12 +17,12 @@ interface Replayed {
   readonly skipsNeeded: boolean;
 }
 
-/** Each replay reads the whole journal. The events beyond this number stay in doubt. */
+/** Each event costs up to two replays, which read the whole journal. The events beyond this number stay in doubt. */
 const MAX_REPLAYS = 256;
 
 /**
  * Decides what `continueAsNew` does with the events that the round has taken. An event counts as received only if the call, its input
- * or a step that has led to the call depends on it, or if the code says so by reading its promise again. One that no code has seen passes to the next round. Any other holds the run, because nothing tells a
+ * or a step that has led to the call depends on it, or if the code says so by awaiting its promise again. One that no code has seen passes to the next round. Any other holds the run, because nothing tells a
  * callback that has used an event from one that has passed it to a race that was over.
  */
 export async function carryEvents(execution: Execution, ending: Continued): Promise<Ending> {
@@ -39,7 +40,7 @@ async function findDoubtful(execution: Execution, { input }: Continued, seen: St
   const replay = async (withheld?: Withheld): Promise<Replayed | undefined> => {
     const stored = await journal.retryCall(() => StoredRun.read(journal.store, journal.id));
     if (stored === undefined) return undefined;
-    const ending = await runDry(new ReplayWithout(definition, stored, withheld));
+    const ending = await ignoreRejections(() => runDry(new ReplayWithout(definition, stored, withheld)));
     // A replay removes the records of the steps that it begins.
     return { ending, skipsNeeded: unread.needsAny(stored.records.values()) };
   };
@@ -55,10 +56,26 @@ async function findDoubtful(execution: Execution, { input }: Continued, seen: St
     if (control?.ending.kind !== 'continued' || control.skipsNeeded) return false;
     return without.ending.kind !== 'continued' || without.skipsNeeded || isAsBefore(control);
   };
+  // A second `await` blocks without the event. A race that the wait loses once more does not.
+  const isAwaitedAgain = async (step: Step): Promise<boolean> => {
+    if (!unread.isReadAgain(step)) return false;
+    const { place, record } = step;
+    const without = await replay({
+      place,
+      order: record!.order!,
+      followers: new Set(),
+      isFromLaterReads: true,
+    });
+    return without?.ending.kind === 'parked' && (await (whole ??= replay()))?.ending.kind === 'continued';
+  };
   let replays = 0;
   // The latest come first, because each one that is needed settles those that have led to it.
   for (const step of seen.toReversed())
-    if (!unread.isNeeded(step) && replays++ < MAX_REPLAYS && (await dependsOn(step)))
+    if (
+      !unread.isNeeded(step) &&
+      replays++ < MAX_REPLAYS &&
+      ((await dependsOn(step)) || (await isAwaitedAgain(step)))
+    )
       unread.noteNeeded(step.record!.order!);
   return seen.filter((step) => !unread.isNeeded(step));
 }

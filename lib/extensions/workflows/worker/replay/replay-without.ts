@@ -12,6 +12,8 @@ export interface Withheld {
   readonly order: number;
   /** The places of the steps that the code began because of it. */
   readonly followers: ReadonlySet<string>;
+  /** If set, only the code that reads the wait's promise again does not get the event. */
+  readonly isFromLaterReads?: true;
 }
 
 const PROVES_NOTHING: Ending = { kind: 'held', reason: 'the replay without the event proves nothing' };
@@ -27,16 +29,23 @@ export class ReplayWithout extends DryRun {
   constructor(definition: Definition, stored: StoredRun, withheld: Withheld | undefined) {
     super(definition, stored);
     this.#withheld = withheld;
+    if (withheld?.isFromLaterReads) this.unread.onlyReadOnce = withheld.place;
   }
 
-  /** Steps without a name are numbered, so other code may take the place of one that is left out, and get its result. */
-  protected override noteBegun(step: Step): void {
-    if (this.#withheld?.followers.has(step.place) === true) this.end(PROVES_NOTHING);
+  /**
+   * Steps without a name are numbered, and a program may number its own. So other code may take the place of a step that is left out
+   * and get its result, or block at a place that has no record.
+   */
+  protected override noteBegun({ place, record }: Step): void {
+    if (this.#withheld === undefined) return;
+    const { followers, isFromLaterReads = false } = this.#withheld;
+    const mayBeRenumbered = followers.size > 0 || isFromLaterReads;
+    if (followers.has(place) || (mayBeRenumbered && record === undefined)) this.end(PROVES_NOTHING);
   }
 
   protected override handsOver({ place }: Step, { state, order }: StepRecord): boolean {
     const withheld = this.#withheld;
-    if (withheld === undefined) return true;
+    if (withheld === undefined || withheld.isFromLaterReads) return true;
     // The code may catch this failure only once it has the event. The unhandled rejection would end the worker's process.
     if (state === 'failed' && order! > withheld.order) this.end(PROVES_NOTHING);
     return place !== withheld.place && this.ending === undefined;

@@ -8,8 +8,12 @@ interface Wait {
   /** The branches that have awaited it, or have given it a callback. Undefined stands for code outside of all races. */
   readonly readers: Set<Branch | undefined>;
   isHandedOver: boolean;
-  /** Whether the code has read it once more after its event had come, by which it declares that it has used the event. */
-  isConfirmed?: true;
+  /** The branches that got its event before they lost, with the number of steps that each had begun by then. */
+  readonly receivers: Map<Branch, number>;
+  /** Whether the code has read it once more after its event had come. `await` and `Promise.race` look the same here. */
+  isReadAgain: boolean;
+  /** Set in a replay that finds out whether the code waits for those later reads. */
+  readonly blocksLaterReads: boolean;
 }
 
 /** A promise that records who reads it. Unlike with a plain one, `await` calls its `then`. */
@@ -35,15 +39,22 @@ class WaitPromise extends Promise<unknown> {
   ): Promise<Done | Failed> {
     const reader = this.#branches.current;
     const result = this.#result;
-    const unlessLost = (): Promise<unknown> =>
-      reader?.defeat === undefined ? result : new Promise(() => undefined);
+    const wait = this.#wait;
+    const isAgain =
+      typeof onDone === 'function' && wait.isHandedOver && reader === undefined && wait.readers.size > 0;
+    if (isAgain && wait.blocksLaterReads) return new Promise(() => undefined);
+    const unlessLost = (): Promise<unknown> => {
+      if (reader!.defeat !== undefined) return new Promise(() => undefined);
+      if (typeof onDone === 'function' && !wait.receivers.has(reader!))
+        wait.receivers.set(reader!, reader!.places.length);
+      return result;
+    };
     const next = (reader === undefined ? result : result.then(unlessLost, unlessLost)).then(onDone, onFailed);
     // A `catch` gets no event, and only passes it on.
     if (typeof onDone !== 'function')
-      return new WaitPromise(next, this.#wait, this.#branches) as Promise<Done | Failed>;
-    if (this.#wait.isHandedOver && reader === undefined && this.#wait.readers.size > 0)
-      this.#wait.isConfirmed = true;
-    this.#wait.readers.add(reader);
+      return new WaitPromise(next, wait, this.#branches) as Promise<Done | Failed>;
+    wait.isReadAgain ||= isAgain;
+    wait.readers.add(reader);
     return next;
   }
 }
@@ -53,6 +64,8 @@ class WaitPromise extends Promise<unknown> {
  * lost a race still takes its event, unless it was begun inside a branch of `run.race`.
  */
 export class UnreadEvents {
+  /** The place of a wait whose event does not reach the code that reads its promise again. */
+  onlyReadOnce: string | undefined;
   readonly #branches: Branches;
   readonly #waits = new Map<Step, Wait>();
   /** By the order of a result: the order of the result in whose turn the code began that step. */
@@ -70,7 +83,13 @@ export class UnreadEvents {
 
   /** Returns the promise that the code gets for a wait. */
   watch(step: Step, result: Promise<unknown>): Promise<unknown> {
-    const wait: Wait = { readers: new Set(), isHandedOver: false };
+    const wait: Wait = {
+      readers: new Set(),
+      isHandedOver: false,
+      receivers: new Map(),
+      isReadAgain: false,
+      blocksLaterReads: step.place === this.onlyReadOnce,
+    };
     this.#waits.set(step, wait);
     return new WaitPromise(result, wait, this.#branches);
   }
@@ -116,7 +135,11 @@ export class UnreadEvents {
   }
 
   isNeeded(step: Step): boolean {
-    return this.#needed.has(step.record!.order!) || this.#waits.get(step)?.isConfirmed === true;
+    return this.#needed.has(step.record!.order!);
+  }
+
+  isReadAgain(step: Step): boolean {
+    return this.#waits.get(step)!.isReadAgain;
   }
 
   /** Whether one of these results has led to `continueAsNew`. */
@@ -127,10 +150,12 @@ export class UnreadEvents {
   /** Returns the waits whose events some code has seen, and the others. A branch keeps what it had received before it lost. */
   sort(): { seen: Step[]; unseen: Step[] } {
     const [seen, unseen]: [Step[], Step[]] = [[], []];
-    for (const [step, { readers, isHandedOver }] of this.#waits) {
+    for (const [step, { readers, receivers, isHandedOver }] of this.#waits) {
       if (step.record?.event === undefined || (isHandedOver && hasLost(step))) continue;
       const isSeen = isHandedOver && readers.values().some((reader) => reader?.defeat === undefined);
-      (isSeen ? seen : unseen).push(step);
+      // A loser that has begun a step since may have used the event. One that has only tied has not.
+      const mayBeUsed = receivers.entries().some(([branch, begun]) => branch.places.length > begun);
+      (isSeen || mayBeUsed ? seen : unseen).push(step);
     }
     return { seen, unseen };
   }
