@@ -56,10 +56,17 @@ for (const nodes of [3, 5]) {
 }
 
 t.test('if every link loses packets, leadership does not circle', async (t) => {
-  const run = await LinkRun.start({ seed: 1, nodes: 3 });
-  run.impair(run.simulation.nodes, run.simulation.nodes, { lossRate: 0.1 });
-  t.ok((await run.serve(run.leader, 30_000)).readMs < 3000);
-  t.ok(run.elections <= 1, `${run.elections} elections`);
+  const seeds = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
+  let elections = 0;
+  for (const seed of seeds) {
+    const run = await LinkRun.start({ seed, nodes: 3 });
+    run.impair(run.simulation.nodes, run.simulation.nodes, { lossRate: 0.1 });
+    t.ok((await run.serve(run.leader, 30_000)).readMs < 3000, `seed ${seed}`);
+    // One run in seven has two elections.
+    t.ok(run.elections <= 2, `seed ${seed}: ${run.elections} elections`);
+    elections += run.elections;
+  }
+  t.ok(elections <= seeds.length, `${elections} elections`);
 });
 
 t.test('a probe is not repeated while it crosses a narrow link', async (t) => {
