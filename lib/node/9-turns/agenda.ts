@@ -43,7 +43,7 @@ export type Stage = readonly Duty[];
  * that (`SleepCheck`). If it is broken anyway, the work is late by `maxSleepMs`, plus the time until the next turn.
  */
 export class Agenda {
-  readonly #loop: TurnLoop;
+  readonly #loop: Pick<TurnLoop, 'causes'>;
   readonly #components: Components;
   readonly #maxSleepMs: number;
   readonly #duties: Duty[] = [];
@@ -55,7 +55,7 @@ export class Agenda {
   /** For the simulator: called at the end of each turn. */
   onSettled: ((duties: readonly Duty[], nowMs: number) => void) | null = null;
 
-  constructor(loop: TurnLoop, components: Components, maxSleepMs: number) {
+  constructor(loop: Pick<TurnLoop, 'causes'>, components: Components, maxSleepMs: number) {
     this.#loop = loop;
     this.#components = components;
     this.#maxSleepMs = maxSleepMs;

@@ -3,7 +3,6 @@ import t from '../../support/tap.ts';
 import { Components } from '../../../lib/node/0-base/hooks/components.ts';
 import { ANY_CAUSE, Cause, NO_CAUSE } from '../../../lib/node/0-base/loop/cause.ts';
 import type { TurnHooks } from '../../../lib/node/0-base/hooks/hooks.ts';
-import type { TurnLoop } from '../../../lib/node/0-base/loop/turn-loop.ts';
 import { Agenda } from '../../../lib/node/9-turns/agenda.ts';
 
 const MAX_SLEEP_MS = 1000;
@@ -13,7 +12,7 @@ function rig(owners: Record<string, TurnHooks>) {
   let visited: string[] = [];
   for (const [name, owner] of Object.entries(owners)) owner.turn = () => void visited.push(name);
   const loop = { causes: ANY_CAUSE };
-  const agenda = new Agenda(loop as TurnLoop, new Components(Object.entries(owners), {}), MAX_SLEEP_MS);
+  const agenda = new Agenda(loop, new Components(Object.entries(owners), {}), MAX_SLEEP_MS);
   const stage = agenda.stage(Object.keys(owners));
   const turn = (nowMs: number, causes: number) => {
     [visited, loop.causes] = [[], causes];

@@ -64,7 +64,7 @@ export function turnTakersOf(owner: NodeHooks): readonly TurnHooks[] {
 
 /**
  * Calls each hook on the members that have it. A group has the same hooks, so it can be a member of another group. Only the hooks
- * of turns are left to `Agenda`, which visits each member by itself.
+ * of turns are left to `Agenda`, which visits the members one by one.
  */
 export class HookGroup implements NodeHooks {
   readonly peerFrames: PeerFrames;

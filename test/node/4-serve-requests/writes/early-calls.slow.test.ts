@@ -172,7 +172,8 @@ t.test('batches wait ever more rarely for workers that never come in time', asyn
     pipeline,
     state: { topicOf: () => 1, stock: () => null, supplies: () => 1 },
     waiters: { count: 1, has: () => true, callEarly: () => 1 },
-    admission: { deferred: { review: () => undefined } },
+    core: { role: 'leader' },
+    admission: { deferred: { turn: () => undefined } },
   } as never);
   const held: number[] = [];
   for (let i = 0; i < 40; i++) {
