@@ -359,6 +359,11 @@ t.test(
     };
     const lose = (run: WorkflowRun, stopped: Promise<unknown>): Promise<never> =>
       run.race('race', { stopped: () => stopped, due: () => 0 }).then(() => next(run));
+    const loseAfterUse = (run: WorkflowRun, stop = run.waitFor('stop')): Promise<unknown> =>
+      run.race('race', {
+        work: async () => [await stop, await run.step('charge', () => 0), await run.waitFor('never')],
+        late: () => run.sleep('late', DAY_MS / 2),
+      });
     let replays = 0;
     const first = (...all: Promise<unknown>[]) => Promise.race(all);
     const codes: Record<string, (run: WorkflowRun, isLast: boolean) => unknown> = {
@@ -434,15 +439,10 @@ t.test(
         await step('report');
         return run.continueAsNew(true);
       },
-      'a losing branch that has acted on it': async (run, isLast) => {
-        if (isLast) return run.waitFor('stop');
-        const stop = run.waitFor('stop');
-        await run.race('race', {
-          work: async () => [await stop, await run.step('charge', () => 0), await run.waitFor('never')],
-          late: () => run.sleep('late', DAY_MS),
-        });
-        return run.continueAsNew(true);
-      },
+      'a losing branch that has acted on it': (run, isLast) =>
+        isLast ? run.waitFor('stop') : loseAfterUse(run).then(() => run.continueAsNew(true)),
+      'the same, in a replay': (run, isLast) =>
+        isLast ? run.waitFor('stop') : loseAfterUse(run).then(() => next(run)),
       'plain, in a helper': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         await first(
@@ -459,7 +459,7 @@ t.test(
       await parked(flow);
       await flow.send(id, 'stop', 'too dear');
       await parked(flow);
-      await clock.advance(2 * DAY_MS);
+      for (let days = 0; days < 2; days++) await clock.advance(DAY_MS).then(() => parked(flow));
       t.match(
         await heldFor(flow, id),
         /the event of the wait "stop", which may only have reached the loser/,

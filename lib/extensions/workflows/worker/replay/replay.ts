@@ -271,6 +271,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const place = branch.past!.take(kind, name, this.names.storedAs(kind, name, formerly));
     if (place === undefined || this.ending !== undefined) return promise;
     if (events !== undefined) this.names.passEmptyWaits(name, events, place);
+    branch.calls++;
     this.names.noteLost(place, true);
     this.#survivedOrder = this.#lastOrder;
     this.planTurn();

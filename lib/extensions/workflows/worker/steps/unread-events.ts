@@ -46,7 +46,7 @@ class WaitPromise extends Promise<unknown> {
     const unlessLost = (): Promise<unknown> => {
       if (reader!.defeat !== undefined) return new Promise(() => undefined);
       if (typeof onDone === 'function' && !wait.receivers.has(reader!))
-        wait.receivers.set(reader!, reader!.places.length);
+        wait.receivers.set(reader!, reader!.calls);
       return result;
     };
     const next = (reader === undefined ? result : result.then(unlessLost, unlessLost)).then(onDone, onFailed);
@@ -154,7 +154,7 @@ export class UnreadEvents {
       if (step.record?.event === undefined || (isHandedOver && hasLost(step))) continue;
       const isSeen = isHandedOver && readers.values().some((reader) => reader?.defeat === undefined);
       // A loser that has begun a step since may have used the event. One that has only tied has not.
-      const mayBeUsed = receivers.entries().some(([branch, begun]) => branch.places.length > begun);
+      const mayBeUsed = receivers.entries().some(([branch, begun]) => branch.calls > begun);
       (isSeen || mayBeUsed ? seen : unseen).push(step);
     }
     return { seen, unseen };
