@@ -11,6 +11,7 @@ import { dismiss, Replies, type Sink } from '../../../../lib/node/0-base/loop/re
 import { PeerReports } from '../../../../lib/node/1-sensors/peers/peer-reports.ts';
 import { Admission, type AdmissionDeps } from '../../../../lib/node/4-serve-requests/writes/admission.ts';
 import { DecodingLimit } from '../../../../lib/node/4-serve-requests/decoding-limit.ts';
+import { Cause } from '../../../../lib/node/0-base/loop/cause.ts';
 
 const BUSY: RequestRefusal = { status: Status.busy, message: 'on hold' };
 const REFUSED: RequestRefusal = { status: Status.refused, message: 'not this command' };
@@ -294,6 +295,17 @@ t.test('the end of a turn passes on held writes, but only once they need not wai
   t.strictSame(rig.outcomes(), ['busy: 1'], 'neither turns nor later writes prolong the wait');
   rig.baseline.isClosed = false;
   t.strictSame(turnAt(202), ['node 2: 2']);
+});
+
+t.test('the end of a write to the log wakes admission only while something waits there', async (t) => {
+  const wakes = ({ admission }: Rig): boolean => (admission.wakesOn & Cause.log) !== 0;
+  const [idle, held, saturated, contested] = [new Rig(), new Rig().follow(0), new Rig(), new Rig()];
+  idle.submit(GOOD);
+  held.submit(GOOD);
+  saturated.pipeline.bytes = 1001;
+  saturated.admission.onRoom(() => undefined);
+  contested.state.holds.isEmpty = false;
+  t.strictSame([idle, held, saturated, contested].map(wakes), [false, true, true, true]);
 });
 
 t.test('held writes are refused at once if only an operator can raise the baseline', async (t) => {
