@@ -127,7 +127,8 @@ export class Replies {
     alone = false,
   ): void {
     if (start >= end) return;
-    const text = (status === Status.noLeader ? this.reason() : null) ?? message;
+    // The reason of this turn may be older than a removal, and would make a permanent refusal sound temporary.
+    const text = (status === Status.noLeader && code !== 'NODE_REMOVED' ? this.reason() : null) ?? message;
     const { out } = sink;
     const first = out.position;
     encodeErrorResponse(out, frameRequestId(bytes, start), status, code, text, alone);
