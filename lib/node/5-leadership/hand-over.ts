@@ -54,7 +54,10 @@ export class HandOver {
   nextVisitMs(nowMs: number): number {
     const isPressing = ({ needsEveryTurn, reason }: ReasonState): boolean =>
       needsEveryTurn && reason.applies(nowMs);
-    return this.#deps.core.role === 'leader' && this.#states.some(isPressing) ? 0 : this.#checkDueMs;
+    const { core, links } = this.#deps;
+    // During a survey, the reason `links` can begin to apply merely because a peer has been silent for longer.
+    const isWatchful = core.role === 'leader' && (links.isSurveying(nowMs) || this.#states.some(isPressing));
+    return isWatchful ? 0 : this.#checkDueMs;
   }
 
   /** Called before the core is drained, so that the messages of a transfer leave at once. */
