@@ -418,8 +418,10 @@ async function withoutCaches(
   harm: () => Promise<void>,
 ): Promise<void> {
   const before = nodes.map(({ memory }) => memory.imposedCacheBytes);
-  for (const { memory, raft } of nodes)
+  for (const { memory, raft } of nodes) {
     raft![INTERNALS].state.pager.budgetBytes = memory.imposedCacheBytes = 0;
+    raft![INTERNALS].turns.loop.notice();
+  }
   await deployment.sleep(200);
   for (const node of nodes) node.run(() => node.raft!.snapshot());
   await deployment.sleep(deployment.snapshotWaitMs);

@@ -8,7 +8,7 @@ import { HYSTERESIS, type SpaceGuard } from '../../1-sensors/disk-space/space-gu
 import type { BatchSize } from '../../2-batch-writes/batcher.ts';
 import type { Applier } from '../../3-apply-writes/apply/applier.ts';
 import type { Snapshots } from '../../3-apply-writes/snapshots/snapshots.ts';
-import { Cause, type Causes } from '../../0-base/loop/cause.ts';
+import { ANY_CAUSE, Cause, type Causes } from '../../0-base/loop/cause.ts';
 
 /* Amounts of spare space, in multiples of the low mark. */
 /** Below this, a turn applies one entry: a few milliseconds of deletions can make tens of megabytes unsaved. */
@@ -54,7 +54,6 @@ export interface SpaceReclaimerDeps extends Pick<
  * the snapshot need.
  */
 export class SpaceReclaimer {
-  readonly wakesOn: Causes = Cause.state;
   readonly #deps: SpaceReclaimerDeps;
   /** Whether entries wait for space that is about to be freed. */
   #awaitsSpace = false;
@@ -92,6 +91,11 @@ export class SpaceReclaimer {
   /** The last entry that may be applied. A limit from before a rewind would let the whole log run at once. */
   get limit(): Index {
     return this.#deps.applier.applied < this.#applied ? 0 : this.#limit;
+  }
+
+  /** With page files, the spare space also changes between entries, as the disk completes its writes. */
+  get wakesOn(): Causes {
+    return this.#deps.state.savesByReference ? ANY_CAUSE : Cause.state;
   }
 
   nextTurnMs(now: number): number {
