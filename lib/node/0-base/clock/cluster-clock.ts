@@ -39,6 +39,8 @@ export class ClusterClock {
   /** How far the wall clock and the host's uptime were ahead of the monotonic clock after the last step. */
   #wallAheadMs: number;
   #uptimeAheadMs: number;
+  /** The least that the wall clock has been ahead since. A sleep counts from there, or setting the clock back a little would hide it. */
+  #leastAheadMs: number;
   #sleptMs = 0;
 
   /** `lastTimeMs` is the newest time stamp of any entry so far. */
@@ -48,7 +50,7 @@ export class ClusterClock {
     this.#stampedMs = lastTimeMs;
     this.#timeMs = Math.max(lastTimeMs, wallMs);
     this.#atMs = nowMs;
-    this.#wallAheadMs = wallMs - nowMs;
+    this.#leastAheadMs = this.#wallAheadMs = wallMs - nowMs;
     this.#uptimeAheadMs = (runtime.uptimeMs?.() ?? nowMs) - nowMs;
   }
 
@@ -64,12 +66,14 @@ export class ClusterClock {
   elapsedMs(): number {
     const runtime = this.#runtime;
     const nowMs = runtime.now();
-    const stepMs = runtime.wallNow() - nowMs - this.#wallAheadMs;
-    if (Math.abs(stepMs) >= STEP_MS) {
+    const aheadMs = runtime.wallNow() - nowMs;
+    if (aheadMs < this.#leastAheadMs) this.#leastAheadMs = aheadMs;
+    const gainedMs = aheadMs - this.#leastAheadMs;
+    if (gainedMs >= STEP_MS || this.#wallAheadMs - aheadMs >= STEP_MS) {
       const uptimeAheadMs = (runtime.uptimeMs?.() ?? nowMs) - nowMs;
-      this.#sleptMs += Math.max(0, Math.min(stepMs, uptimeAheadMs - this.#uptimeAheadMs));
+      this.#sleptMs += Math.max(0, Math.min(gainedMs, uptimeAheadMs - this.#uptimeAheadMs));
       this.#uptimeAheadMs = uptimeAheadMs;
-      this.#wallAheadMs += stepMs;
+      this.#leastAheadMs = this.#wallAheadMs = aheadMs;
       this.steps++;
     }
     return nowMs + this.#sleptMs;

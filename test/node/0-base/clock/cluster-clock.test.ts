@@ -68,6 +68,28 @@ t.test('the time in which the machine slept counts', async (t) => {
   t.equal(clock.stamp(), before + 9 * HOUR_MS, 'but not a step of the wall clock on top of it');
 });
 
+t.test('a wall clock that was set back a little hides no later sleep', async (t) => {
+  for (const sleptMs of [250, 400, HOUR_MS]) {
+    const clocks = new Clocks();
+    const clock = new ClusterClock(clocks.runtime, 0);
+    const before = clock.stamp();
+    clocks.wallMs -= 230;
+    t.equal(clock.stamp(), before);
+    clocks.sleep(sleptMs);
+    t.equal(clock.stamp(), before + sleptMs);
+  }
+});
+
+t.test('a wall clock that is set back and forth a little is not taken for a sleep', async (t) => {
+  const clocks = new Clocks();
+  const clock = new ClusterClock(clocks.runtime, 0);
+  const before = clock.stamp();
+  for (const byMs of [-230, 400, -200, -200, 300]) {
+    clocks.wallMs += byMs;
+    t.equal(clock.stamp(), before);
+  }
+});
+
 t.test('the cluster clock is never behind the time of an entry', async (t) => {
   const clocks = new Clocks();
   const ahead = clocks.wallMs + HOUR_MS;
