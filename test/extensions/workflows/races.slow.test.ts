@@ -439,6 +439,42 @@ t.test(
         await step('report');
         return run.continueAsNew(true);
       },
+      'a loser that continues with a numbered step after another result': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const joined = Promise.all([run.waitFor('stop'), run.sleep('grace', DAY_MS / 2)]);
+        void joined.then(() => run.now());
+        await run.sleep('settle', 1.5 * DAY_MS);
+        await run.now();
+        return run.continueAsNew(true);
+      },
+      'the same, after the result that the winner awaits too': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const settled = run.sleep('settle', DAY_MS);
+        void run.waitFor('stop').then(() => settled.then(() => run.uuid()));
+        await settled.then(() => 0).then(() => 0);
+        return run.continueAsNew(await run.uuid());
+      },
+      'the winner of a race within a losing branch': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const [stop, never] = [run.waitFor('stop'), run.waitFor('never')];
+        const inner = async (): Promise<unknown> => run.race('inner', { stopped: () => stop });
+        await run.race('race', {
+          work: async () => [await inner(), await never],
+          late: () => run.sleep('late', DAY_MS / 2),
+        });
+        return next(run);
+      },
+      'a losing branch that has kept it for a later step': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const got: unknown[] = [];
+        const [stop, never] = [run.waitFor('stop'), run.waitFor('never')];
+        await run.race('race', {
+          both: async () => [got.push(await stop), await never],
+          late: () => run.sleep('late', DAY_MS / 2),
+        });
+        await run.step('book', () => got.length);
+        return next(run);
+      },
       'a losing branch that has acted on it': (run, isLast) =>
         isLast ? run.waitFor('stop') : loseAfterUse(run).then(() => run.continueAsNew(true)),
       'the same, in a replay': (run, isLast) =>
@@ -509,6 +545,28 @@ t.test('events that the code has provably used neither hold the run nor come aga
         if (got.length > 0) await run.step('use', () => 0);
       },
     ],
+    'a losing branch, and then a step for each of its events': [
+      1,
+      async (run) => {
+        const got: unknown[] = [];
+        const [wait, never] = [run.waitFor('e'), run.waitFor('never')];
+        await run.race('race', {
+          both: async () => [got.push(await wait), await never],
+          late: () => settle(run),
+        });
+        for (const value of got) await run.step(`book ${String(value)}`, () => 0);
+      },
+    ],
+    'a background loop that the code polls': [
+      1,
+      async (run) => {
+        const got: unknown[] = [];
+        void (async () => {
+          for (;;) got.push(await run.waitFor('e'));
+        })();
+        for (let i = 0; got.length === 0; i++) await run.sleep(`poll ${i}`, DAY_MS);
+      },
+    ],
     'a callback, and a second await': [
       1,
       async (run) => {
@@ -566,7 +624,7 @@ t.test('events that the code has provably used neither hold the run nor come aga
 
 t.test('the replay without an event leaves no failure of a step unhandled', async (t) => {
   const flow = client.workflow('caught late', async (run, isLast: boolean) => {
-    if (isLast) return run.waitFor('stop');
+    if (isLast) return (await run.waitFor('stop', { timeoutMs: 0 })) ?? 'no event';
     const mail = (async () => {
       await run.sleep('first', DAY_MS);
       await run.step('mail', () => Promise.reject(new UnrecoverableError('no mail')));
@@ -580,7 +638,7 @@ t.test('the replay without an event leaves no failure of a step unhandled', asyn
   working(t, flow);
   await parked(flow);
   await clock.advance(2 * DAY_MS);
-  t.match(await heldFor(flow, id), /nothing proves that it has used the event/);
+  t.equal(await flow.result(id), 'no event');
 });
 
 t.test('resuming another hold does not pass a doubtful event on', async (t) => {

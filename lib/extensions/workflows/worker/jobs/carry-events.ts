@@ -12,6 +12,7 @@ import { asCarried } from '../steps/unread-events.ts';
 type Continued = Extract<Ending, { kind: 'continued' }>;
 
 interface Replayed {
+  readonly replay: ReplayWithout;
   readonly ending: Ending;
   /** Whether the code has left out a step that had led to `continueAsNew`. */
   readonly skipsNeeded: boolean;
@@ -37,36 +38,36 @@ export async function carryEvents(execution: Execution, ending: Continued): Prom
 /** Most events have led to the call directly. For the others, such as those of a `Promise.all`, a replay without the event decides. */
 async function findDoubtful(execution: Execution, { input }: Continued, seen: Step[]): Promise<Step[]> {
   const { definition, journal, unread } = execution;
-  const replay = async (withheld?: Withheld): Promise<Replayed | undefined> => {
+  const replayed = async (withheld?: Withheld): Promise<Replayed | undefined> => {
     const stored = await journal.retryCall(() => StoredRun.read(journal.store, journal.id));
     if (stored === undefined) return undefined;
-    const ending = await ignoreRejections(() => runDry(new ReplayWithout(definition, stored, withheld)));
+    const replay = new ReplayWithout(definition, stored, withheld);
+    const ending = await ignoreRejections(() => runDry(replay));
     // A replay removes the records of the steps that it begins.
-    return { ending, skipsNeeded: unread.needsAny(stored.records.values()) };
+    return { replay, ending, skipsNeeded: unread.needsAny(stored.records.values()) };
   };
   const isAsBefore = ({ ending, skipsNeeded }: Replayed): boolean =>
     ending.kind === 'continued' && !skipsNeeded && isDeepStrictEqual(ending.input, input);
   let whole: Promise<Replayed | undefined> | undefined;
-  const dependsOn = async ({ place, record }: Step): Promise<boolean> => {
-    const order = record!.order!;
-    const without = await replay({ place, order, followers: unread.followersOf(order) });
+  // A difference proves nothing if a replay with the event has it too, as when the input contains the time.
+  const controlFor = async ({ replay }: Replayed): Promise<Replayed | undefined> => {
+    const control = await (whole ??= replayed());
+    return control?.ending.kind === 'continued' && !replay.replacesStepOf(control.replay)
+      ? control
+      : undefined;
+  };
+  const dependsOn = async ({ place }: Step): Promise<boolean> => {
+    const without = await replayed({ place });
     if (without === undefined || without.ending.kind === 'held' || isAsBefore(without)) return false;
-    // The difference proves nothing if a replay with the event has it too, as when the input contains the time.
-    const control = await (whole ??= replay());
-    if (control?.ending.kind !== 'continued' || control.skipsNeeded) return false;
+    const control = await controlFor(without);
+    if (control === undefined || control.skipsNeeded) return false;
     return without.ending.kind !== 'continued' || without.skipsNeeded || isAsBefore(control);
   };
   // A second `await` blocks without the event. A race that the wait loses once more does not.
   const isAwaitedAgain = async (step: Step): Promise<boolean> => {
     if (!unread.isReadAgain(step)) return false;
-    const { place, record } = step;
-    const without = await replay({
-      place,
-      order: record!.order!,
-      followers: new Set(),
-      isFromLaterReads: true,
-    });
-    return without?.ending.kind === 'parked' && (await (whole ??= replay()))?.ending.kind === 'continued';
+    const without = await replayed({ place: step.place, isFromLaterReads: true });
+    return without?.ending.kind === 'parked' && (await controlFor(without)) !== undefined;
   };
   let replays = 0;
   // The latest come first, because each one that is needed settles those that have led to it.

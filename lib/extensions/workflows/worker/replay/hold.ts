@@ -141,7 +141,7 @@ export function doubtfulEvents(places: readonly string[]): HoldCause {
   const reason =
     `the code calls continueAsNew, but nothing proves that it has used the event of ${describePlaces(places)}, which may only have reached the ` +
     'loser of a race. If it has, do not resume the run, because the next round would get the event again: deploy code that awaits ' +
-    'the promise of waitFor a second time once the event has come. Otherwise, resume the run, and start such waits inside a branch of run.race';
+    'the promise of waitFor a second time once the event has come, in the function that calls continueAsNew. Otherwise, resume the run, and start such waits inside a branch of run.race';
   return {
     kind: 'held',
     reason,

@@ -1,5 +1,4 @@
 import type { Definition } from '../../client/definition.ts';
-import type { StepRecord } from '../../layout.ts';
 import type { Step } from '../steps/step.ts';
 import { DryRun } from './dry-run.ts';
 import type { Ending } from './ending.ts';
@@ -9,14 +8,9 @@ import type { StoredRun } from './stored-run.ts';
 export interface Withheld {
   /** The place of its wait. */
   readonly place: string;
-  readonly order: number;
-  /** The places of the steps that the code began because of it. */
-  readonly followers: ReadonlySet<string>;
   /** If set, only the code that reads the wait's promise again does not get the event. */
   readonly isFromLaterReads?: true;
 }
-
-const PROVES_NOTHING: Ending = { kind: 'held', reason: 'the replay without the event proves nothing' };
 
 /**
  * A dry run in which one wait never ends. It shows what the code does without that event: it ends as `parked` if the code is
@@ -24,6 +18,8 @@ const PROVES_NOTHING: Ending = { kind: 'held', reason: 'the replay without the e
  */
 export class ReplayWithout extends DryRun {
   readonly #withheld: Withheld | undefined;
+  /** By the order of a result: the places of the steps that the code has begun in its turn. */
+  readonly #begun = new Map<number, Set<string>>();
 
   /** @param withheld undefined to withhold nothing */
   constructor(definition: Definition, stored: StoredRun, withheld: Withheld | undefined) {
@@ -33,21 +29,22 @@ export class ReplayWithout extends DryRun {
   }
 
   /**
-   * Steps without a name are numbered, and a program may number its own. So other code may take the place of a step that is left out
-   * and get its result, or block at a place that has no record.
+   * Whether the code has begun a step where it has left out one that it begins in the `whole` replay. Steps without a name are
+   * numbered, and a program may number its own. So that may be the same step under another number, because a loser has not used one up.
    */
-  protected override noteBegun({ place, record }: Step): void {
-    if (this.#withheld === undefined) return;
-    const { followers, isFromLaterReads = false } = this.#withheld;
-    const mayBeRenumbered = followers.size > 0 || isFromLaterReads;
-    if (followers.has(place) || (mayBeRenumbered && record === undefined)) this.end(PROVES_NOTHING);
+  replacesStepOf(whole: ReplayWithout): boolean {
+    return this.#begun
+      .entries()
+      .some(([order, places]) => whole.#begun.get(order)?.isSubsetOf(places) === false);
   }
 
-  protected override handsOver({ place }: Step, { state, order }: StepRecord): boolean {
+  protected override noteBegun({ place, after }: Step): void {
+    this.#begun.set(after, (this.#begun.get(after) ?? new Set<string>()).add(place));
+  }
+
+  protected override handsOver({ place }: Step): boolean {
     const withheld = this.#withheld;
     if (withheld === undefined || withheld.isFromLaterReads) return true;
-    // The code may catch this failure only once it has the event. The unhandled rejection would end the worker's process.
-    if (state === 'failed' && order! > withheld.order) this.end(PROVES_NOTHING);
     return place !== withheld.place && this.ending === undefined;
   }
 

@@ -174,7 +174,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       this.#open.delete(step);
       this.names.close(step);
       this.unread.noteResult(step, ended);
-      if (this.handsOver(step, ended)) settle(ended);
+      if (this.handsOver(step)) settle(ended);
     };
     const after =
       this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
@@ -213,12 +213,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return this.#lastOrder;
   }
 
-  protected noteBegun(step: Step): void {
-    this.unread.noteBegun(step);
-  }
+  protected noteBegun(_step: Step): void {}
 
   /** Whether the code gets this result. */
-  protected handsOver(_step: Step, _ended: StepRecord): boolean {
+  protected handsOver(_step: Step): boolean {
     return true;
   }
 
@@ -271,7 +269,6 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const place = branch.past!.take(kind, name, this.names.storedAs(kind, name, formerly));
     if (place === undefined || this.ending !== undefined) return promise;
     if (events !== undefined) this.names.passEmptyWaits(name, events, place);
-    branch.calls++;
     this.names.noteLost(place, true);
     this.#survivedOrder = this.#lastOrder;
     this.planTurn();

@@ -45,8 +45,6 @@ export class Branch {
   readonly steps: Step[] = [];
   /** Their places, and those of the losers of races that had been decided before. */
   readonly places: string[] = [];
-  /** How many steps it has begun, or has repeated as a loser in a replay. */
-  calls = 0;
   readonly owner: Branches;
   /** Set if it has lost in an earlier execution. */
   readonly past: Past | undefined;
@@ -72,7 +70,6 @@ export class Branch {
   add(place: string, step?: Step): void {
     this.places.push(place);
     if (step !== undefined) this.steps.push(step);
-    this.calls++;
     this.#outer?.add(place, step);
   }
 }

@@ -8,8 +8,8 @@ interface Wait {
   /** The branches that have awaited it, or have given it a callback. Undefined stands for code outside of all races. */
   readonly readers: Set<Branch | undefined>;
   isHandedOver: boolean;
-  /** The branches that got its event before they lost, with the number of steps that each had begun by then. */
-  readonly receivers: Map<Branch, number>;
+  /** Whether a branch got its event before that branch lost. It may have used the event, or have left it in a variable. */
+  hasReachedBranch: boolean;
   /** Whether the code has read it once more after its event had come. `await` and `Promise.race` look the same here. */
   isReadAgain: boolean;
   /** Set in a replay that finds out whether the code waits for those later reads. */
@@ -45,8 +45,7 @@ class WaitPromise extends Promise<unknown> {
     if (isAgain && wait.blocksLaterReads) return new Promise(() => undefined);
     const unlessLost = (): Promise<unknown> => {
       if (reader!.defeat !== undefined) return new Promise(() => undefined);
-      if (typeof onDone === 'function' && !wait.receivers.has(reader!))
-        wait.receivers.set(reader!, reader!.calls);
+      if (typeof onDone === 'function') wait.hasReachedBranch = true;
       return result;
     };
     const next = (reader === undefined ? result : result.then(unlessLost, unlessLost)).then(onDone, onFailed);
@@ -72,8 +71,6 @@ export class UnreadEvents {
   readonly #causes = new Map<number, number>();
   /** By the order of a result: the last results of the items of each `run.map` that ended in its turn. */
   readonly #joined = new Map<number, number[]>();
-  /** By the order of a result: the steps that the code began in its turn. */
-  readonly #effects = new Map<number, Step[]>();
   /** The orders of the results that have led to `continueAsNew`. */
   readonly #needed = new Set<number>();
 
@@ -86,7 +83,7 @@ export class UnreadEvents {
     const wait: Wait = {
       readers: new Set(),
       isHandedOver: false,
-      receivers: new Map(),
+      hasReachedBranch: false,
       isReadAgain: false,
       blocksLaterReads: step.place === this.onlyReadOnce,
     };
@@ -94,26 +91,9 @@ export class UnreadEvents {
     return new WaitPromise(result, wait, this.#branches);
   }
 
-  noteBegun(step: Step): void {
-    const begun = this.#effects.get(step.after);
-    if (begun === undefined) this.#effects.set(step.after, [step]);
-    else begun.push(step);
-  }
-
   /** Records that the code has continued in the turn of the result `order` only because it also had all of `others`. */
   noteJoin(order: number, others: readonly number[]): void {
     this.#joined.set(order, [...(this.#joined.get(order) ?? []), ...others]);
-  }
-
-  /** Returns the places of the steps that the code began because of the result with this order. */
-  followersOf(order: number): Set<string> {
-    const [orders, places] = [new Set([order]), new Set<string>()];
-    for (const at of orders)
-      for (const { place, record } of this.#effects.get(at) ?? []) {
-        places.add(place);
-        if (record?.order !== undefined) orders.add(record.order);
-      }
-    return places;
   }
 
   noteResult(step: Step, { order, winner }: StepRecord): void {
@@ -150,12 +130,10 @@ export class UnreadEvents {
   /** Returns the waits whose events some code has seen, and the others. A branch keeps what it had received before it lost. */
   sort(): { seen: Step[]; unseen: Step[] } {
     const [seen, unseen]: [Step[], Step[]] = [[], []];
-    for (const [step, { readers, receivers, isHandedOver }] of this.#waits) {
+    for (const [step, { readers, hasReachedBranch, isHandedOver }] of this.#waits) {
       if (step.record?.event === undefined || (isHandedOver && hasLost(step))) continue;
       const isSeen = isHandedOver && readers.values().some((reader) => reader?.defeat === undefined);
-      // A loser that has begun a step since may have used the event. One that has only tied has not.
-      const mayBeUsed = receivers.entries().some(([branch, begun]) => branch.calls > begun);
-      (isSeen || mayBeUsed ? seen : unseen).push(step);
+      (isSeen || hasReachedBranch ? seen : unseen).push(step);
     }
     return { seen, unseen };
   }
