@@ -329,11 +329,11 @@ export interface RunSteps<Events = AnyEvents> {
    * Restarts the run with a new input and an empty journal. It keeps its ID, and the events that it has not
    * received. Write `return run.continueAsNew(input)`.
    *
-   * An event counts as received if this call has waited for it, directly or through `Promise.all`, or if a losing branch of `run.race` has
-   * begun its wait and got it. An event that only reached other code, such as a callback, a background loop or the loser of a race, holds
-   * the run, unless a replay without the event only omits steps or changes `input`. `resume` delivers it again. If that code has used the
-   * event, say so: once the event has come, await the promise of `waitFor` a second time, in the function that calls `continueAsNew`.
-   * More than 256 concurrent waits need `run.map`.
+   * An event counts as received if a replay without it does not reach this call, omits a step that has led to it, or has another `input`.
+   * So does one whose wait a losing branch of `run.race` has begun. An event that only reached other code, such as a callback, a background
+   * loop or the loser of a race, holds the run, as does one without which the code throws, or begins other steps. `resume` delivers
+   * it again. If the code has used the event, say so: once the event has come, await the promise of `waitFor` a second time, in the
+   * function that calls `continueAsNew`. More than 256 concurrent waits need `run.map`.
    */
   continueAsNew(input: unknown): Promise<never>;
 }

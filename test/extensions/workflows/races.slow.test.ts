@@ -454,6 +454,25 @@ t.test(
         await settled.then(() => 0).then(() => 0);
         return run.continueAsNew(await run.uuid());
       },
+      'a loser whose numbered sleep still runs': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        let naps = 0;
+        const nap = (ms: number): Promise<void> => run.sleep(`nap ${++naps}`, ms);
+        const settled = run.sleep('settle', DAY_MS / 2);
+        void run.waitFor('stop').then(() => settled.then(() => nap(9 * DAY_MS)));
+        await settled.then(() => 0).then(() => 0);
+        await nap(DAY_MS / 2);
+        return run.continueAsNew(true);
+      },
+      'a losing map that ends with the winner': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = run.sleep('deadline', DAY_MS / 2);
+        await first(
+          deadline,
+          run.map(['stop', 'never'], (name) => first(run.waitFor(name), deadline)),
+        );
+        return next(run);
+      },
       'the winner of a race within a losing branch': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         const [stop, never] = [run.waitFor('stop'), run.waitFor('never')];
@@ -555,6 +574,38 @@ t.test('events that the code has provably used neither hold the run nor come aga
           late: () => settle(run),
         });
         for (const value of got) await run.step(`book ${String(value)}`, () => 0);
+      },
+    ],
+    'awaited after a step has begun': [
+      1,
+      async (run) => {
+        const wait = run.waitFor('e');
+        await settle(run);
+        const logged = run.step('log', () => 0);
+        await run.step(`book ${String(await wait)}`, () => 0);
+        await logged;
+      },
+    ],
+    'the winner of a later race': [
+      1,
+      async (run) => {
+        const wait = run.waitFor('e');
+        await settle(run);
+        await run.race('race', { stopped: () => wait, late: () => run.sleep('late', 9 * DAY_MS) });
+        await run.step('book', () => 0);
+      },
+    ],
+    'concurrent functions with numbered steps': [
+      2,
+      (run) =>
+        Promise.all(['a', 'b'].map(async (name) => [await run.waitForAny(name, ['e']), await run.now()])),
+    ],
+    'a map with a shared deadline': [
+      1,
+      async (run) => {
+        const deadline = settle(run);
+        const [got] = await run.map(['e', 'never'], (name) => Promise.race([run.waitFor(name), deadline]));
+        if (got !== undefined) await run.step('book', () => 0);
       },
     ],
     'a background loop that the code polls': [

@@ -18,6 +18,7 @@ export async function mapItems(
   const all = [...items];
   const results = all.map((): unknown => undefined);
   const failures: unknown[] = [];
+  const { begun } = replay.unread;
   let next = 0;
   let hasBug = false;
   const takeItems = async (): Promise<number> => {
@@ -37,7 +38,7 @@ export async function mapItems(
   const lastOrders = await Promise.all(
     Array.from({ length: Math.min(options.concurrency ?? Infinity, all.length) }, takeItems),
   );
-  replay.unread.noteJoin(replay.lastOrder, lastOrders);
+  replay.unread.noteJoin(replay.lastOrder, lastOrders, begun);
   if (failures.length > 0) throw failures[0];
   return results;
 }

@@ -1,5 +1,6 @@
 import type { Definition } from '../../client/definition.ts';
-import type { Step } from '../steps/step.ts';
+import { parsePlace, type StepKind } from '../../layout.ts';
+import { hasLost, type Step } from '../steps/step.ts';
 import { DryRun } from './dry-run.ts';
 import type { Ending } from './ending.ts';
 import type { StoredRun } from './stored-run.ts';
@@ -29,13 +30,16 @@ export class ReplayWithout extends DryRun {
   }
 
   /**
-   * Whether the code has begun a step where it has left out one that it begins in the `whole` replay. Steps without a name are
+   * Whether the code has begun a step where it has left out one of the same kind that it begins in the `whole` replay. Steps without a name are
    * numbered, and a program may number its own. So that may be the same step under another number, because a loser has not used one up.
    */
   replacesStepOf(whole: ReplayWithout): boolean {
-    return this.#begun
-      .entries()
-      .some(([order, places]) => whole.#begun.get(order)?.isSubsetOf(places) === false);
+    // With no step open, only the event can block the code, whatever its steps are called.
+    if (this.ending?.kind === 'parked' && this.deferred.every(({ step }) => hasLost(step))) return false;
+    return this.#begun.entries().some(([order, places]) => {
+      const omitted = whole.#begun.get(order)?.difference(places) ?? [];
+      return !kindsOf(omitted).isDisjointFrom(kindsOf(places));
+    });
   }
 
   protected override noteBegun({ place, after }: Step): void {
@@ -56,4 +60,8 @@ export class ReplayWithout extends DryRun {
   protected override whenBlocked(): void {
     this.end({ kind: 'parked', runAt: Infinity, unsaved: [] });
   }
+}
+
+function kindsOf(places: Iterable<string>): Set<StepKind> {
+  return new Set(Array.from(places, (place) => parsePlace(place).kind));
 }

@@ -185,6 +185,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       name,
       branch,
       after,
+      serial: this.unread.begun++,
       since,
       renamed,
       record,
@@ -274,7 +275,17 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.planTurn();
     const stored = this.journal.records.get(place);
     const record = branch.past!.hasGot(stored) ? stored : undefined;
-    const step = { place, name, branch, after: 0, since: undefined, record, saving: undefined, handOver };
+    const step = {
+      place,
+      name,
+      branch,
+      after: 0,
+      serial: 0,
+      since: undefined,
+      record,
+      saving: undefined,
+      handOver,
+    };
     if (kind === 'race') resume(step);
     else if (record !== undefined) this.results.add(step, record);
     return promise;

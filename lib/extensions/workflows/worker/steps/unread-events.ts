@@ -65,7 +65,11 @@ class WaitPromise extends Promise<unknown> {
 export class UnreadEvents {
   /** The place of a wait whose event does not reach the code that reads its promise again. */
   onlyReadOnce: string | undefined;
+  /** How many steps the code has begun. */
+  begun = 0;
   readonly #branches: Branches;
+  /** The `serial` of the step whose result the code has received last. */
+  #lastSerial = -1;
   readonly #waits = new Map<Step, Wait>();
   /** By the order of a result: the order of the result in whose turn the code began that step. */
   readonly #causes = new Map<number, number>();
@@ -91,8 +95,13 @@ export class UnreadEvents {
     return new WaitPromise(result, wait, this.#branches);
   }
 
-  /** Records that the code has continued in the turn of the result `order` only because it also had all of `others`. */
-  noteJoin(order: number, others: readonly number[]): void {
+  /**
+   * Records that a `run.map` has ended in the turn of the result `order`, and only because it also had all of `others`.
+   *
+   * @param begun its value when the map started. An earlier step, such as a deadline, may also resume code that has not waited for the map.
+   */
+  noteJoin(order: number, others: readonly number[], begun: number): void {
+    if (this.#lastSerial < begun) return;
     this.#joined.set(order, [...(this.#joined.get(order) ?? []), ...others]);
   }
 
@@ -100,7 +109,9 @@ export class UnreadEvents {
     const wait = this.#waits.get(step);
     if (wait !== undefined) wait.isHandedOver = true;
     // A race shares the order of the result that has decided it.
-    if (winner === undefined) this.#causes.set(order!, step.after);
+    if (winner !== undefined) return;
+    this.#causes.set(order!, step.after);
+    this.#lastSerial = step.serial;
   }
 
   /** Records that the result with this order has led to `continueAsNew`, and so have the results that led to its step. */
