@@ -70,9 +70,11 @@ export class ClusterClock {
     if (aheadMs < this.#leastAheadMs) this.#leastAheadMs = aheadMs;
     const gainedMs = aheadMs - this.#leastAheadMs;
     if (gainedMs >= STEP_MS || this.#wallAheadMs - aheadMs >= STEP_MS) {
-      const uptimeAheadMs = (runtime.uptimeMs?.() ?? nowMs) - nowMs;
-      this.#sleptMs += Math.max(0, Math.min(gainedMs, uptimeAheadMs - this.#uptimeAheadMs));
-      this.#uptimeAheadMs = uptimeAheadMs;
+      const uptimeMs = runtime.uptimeMs?.() ?? nowMs;
+      // A stall between the readings must not count as a sleep. So the gain uses a later reading, and the new baseline an earlier one.
+      const sleptMs = uptimeMs - runtime.now() - this.#uptimeAheadMs;
+      this.#sleptMs += Math.max(0, Math.min(gainedMs, sleptMs));
+      this.#uptimeAheadMs = uptimeMs - nowMs;
       this.#leastAheadMs = this.#wallAheadMs = aheadMs;
       this.steps++;
     }

@@ -90,6 +90,23 @@ t.test('a wall clock that is set back and forth a little is not taken for a slee
   }
 });
 
+t.test('a stall between the readings of two clocks is not taken for a sleep', async (t) => {
+  const clocks = new Clocks();
+  let stallMs = 0;
+  const wallNow = (): number => {
+    clocks.pass(stallMs);
+    stallMs = 0;
+    return clocks.wallMs;
+  };
+  const clock = new ClusterClock({ ...clocks.runtime, wallNow }, 0);
+  const before = clock.stamp();
+  stallMs = 400;
+  clock.stamp();
+  t.equal(clock.stamp(), before + 400);
+  clocks.wallMs += HOUR_MS;
+  t.equal(clock.stamp(), before + 400, 'nor at the next step');
+});
+
 t.test('the cluster clock is never behind the time of an entry', async (t) => {
   const clocks = new Clocks();
   const ahead = clocks.wallMs + HOUR_MS;
