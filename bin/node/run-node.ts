@@ -87,7 +87,7 @@ export async function runNode(given: StartOptions): Promise<number> {
     server = await startOwnServer({ ...port, node, listen, logger, localClientAddresses });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;
-    tuneV8();
+    tuneV8((settings.maxMemoryBytes ?? processMemory().limitBytes()) / 2 ** 20);
     logger.info({ id: options.id, address: server.address, data: dataDir }, 'node is up');
     supervisor.attach(node);
     const cause = await Promise.race([stop, failure]);

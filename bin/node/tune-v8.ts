@@ -15,6 +15,8 @@ const GROWTH_PERCENT = 800;
  * V8's fast compiler, Maglev, takes a function after so many calls, and so many since the types that it sees last changed. The
  * defaults are 400 and 500. Most functions of a commit run once for it, so with few calls in flight, a new node or leader would
  * spend many seconds in code that takes twice the time. The threshold of the slow compiler, TurboFan, stays as it is.
+ *
+ * Compiling so much at once can take 60 MiB, which the allocator keeps and the node cannot measure. So this needs ample memory.
  */
 const EARLY_COMPILATION = '--invocation-count-for-maglev=30 --minimum-invocations-after-ic-update=15';
 
@@ -40,9 +42,9 @@ export function fitV8ToLimit(limitMib: number = Infinity): void {
  * Call this after the program's code has been loaded: if flags differ from those Node was built with, V8 does not use
  * its code cache for Node's own modules (50 ms of a start).
  */
-export function tuneV8(): void {
+export function tuneV8(limitMib: number = Infinity): void {
   if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  if (!hasNodeFlag(/invocation/)) setFlagsFromString(EARLY_COMPILATION);
+  if (limitMib >= AMPLE_MIB && !hasNodeFlag(/invocation/)) setFlagsFromString(EARLY_COMPILATION);
   keepYoungSmall();
 }
 

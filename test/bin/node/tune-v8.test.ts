@@ -31,7 +31,8 @@ t.test("a process with a node's V8 settings survives full garbage collections", 
 /** Prints whether Maglev has compiled a function after 150 calls. */
 const COMPILING = `
 import { tuneV8 } from ${JSON.stringify(moduleUrl('bin/node/tune-v8.ts'))};
-if (process.argv[1] === 'node') tuneV8();
+if (process.argv[1] === 'node') tuneV8(1024);
+if (process.argv[1] === 'small node') tuneV8(1023);
 function lengthOf({ x, y }) {
   return Math.sqrt(x * x + y * y);
 }
@@ -39,7 +40,7 @@ for (let i = 0; i < 150; i++) lengthOf({ x: i, y: 1 });
 console.log(%ActiveTierIsMaglev(lengthOf));
 `;
 
-t.test('a node compiles its functions early, unless the operator has set a threshold', async (t) => {
+t.test('a node compiles its functions early, unless it has little memory or a given threshold', async (t) => {
   const isCompiled = (argument: string, ...flags: string[]): string => {
     const words = [
       '--allow-natives-syntax',
@@ -50,6 +51,7 @@ t.test('a node compiles its functions early, unless the operator has set a thres
     return spawnSync(process.execPath, [...words, '-e', COMPILING, argument], { encoding: 'utf8' }).stdout;
   };
   t.equal(isCompiled('node'), 'true\n');
+  t.equal(isCompiled('small node'), 'false\n');
   t.equal(isCompiled('other program'), 'false\n');
   t.equal(isCompiled('node', '--invocation-count-for-maglev=400'), 'false\n');
 });
