@@ -54,7 +54,8 @@ export async function runNode(given: StartOptions): Promise<number> {
       settings = nodeSettings(options);
     }
     dedicateProcess();
-    if (options.warmUp === true) await tryWarmUp(log, settings.maxMemoryBytes, joining.signal);
+    const limitMib = (settings.maxMemoryBytes ?? processMemory().limitBytes()) / 2 ** 20;
+    if (options.warmUp === true) await tryWarmUp(log, limitMib, joining.signal);
     const opening = RaftNode.start({
       ...settings,
       machine,
@@ -87,7 +88,7 @@ export async function runNode(given: StartOptions): Promise<number> {
     server = await startOwnServer({ ...port, node, listen, logger, localClientAddresses });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;
-    tuneV8((settings.maxMemoryBytes ?? processMemory().limitBytes()) / 2 ** 20);
+    tuneV8(limitMib);
     logger.info({ id: options.id, address: server.address, data: dataDir }, 'node is up');
     supervisor.attach(node);
     const cause = await Promise.race([stop, failure]);
@@ -128,12 +129,8 @@ export async function runNode(given: StartOptions): Promise<number> {
 }
 
 /** A node that cannot warm up starts cold. */
-async function tryWarmUp(
-  { logger }: NodeLog,
-  maxMemoryBytes: number | undefined,
-  signal: AbortSignal,
-): Promise<void> {
-  if ((maxMemoryBytes ?? processMemory().limitBytes()) < WARM_UP_MIB * 2 ** 20) {
+async function tryWarmUp({ logger }: NodeLog, limitMib: number, signal: AbortSignal): Promise<void> {
+  if (limitMib < WARM_UP_MIB) {
     logger.warn(`--warm-up needs a memory limit of at least ${WARM_UP_MIB} MiB: starting without it`);
     return;
   }

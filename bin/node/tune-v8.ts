@@ -42,7 +42,7 @@ export function fitV8ToLimit(limitMib: number = Infinity): void {
  * Call this after the program's code has been loaded: if flags differ from those Node was built with, V8 does not use
  * its code cache for Node's own modules (50 ms of a start).
  */
-export function tuneV8(limitMib: number = Infinity): void {
+export function tuneV8(limitMib: number): void {
   if (!hasNodeFlag(/heap-growing/)) setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
   if (limitMib >= AMPLE_MIB && !hasNodeFlag(/invocation/)) setFlagsFromString(EARLY_COMPILATION);
   keepYoungSmall();

@@ -22,7 +22,7 @@ const PROGRAM = `
     console.log(getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size);
   }
   if (process.argv[1] === 'node') {
-    tuneV8();
+    tuneV8(Infinity);
     churn();
     await once(new Worker('', { eval: true }), 'exit');
   }

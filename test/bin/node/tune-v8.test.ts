@@ -8,7 +8,7 @@ const PROGRAM = `
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { tuneV8 } from ${JSON.stringify(moduleUrl('bin/node/tune-v8.ts'))};
-tuneV8();
+tuneV8(Infinity);
 let collections = 0;
 new PerformanceObserver((list) => {
   for (const { detail } of list.getEntries()) if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR) collections++;
