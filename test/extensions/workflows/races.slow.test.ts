@@ -473,6 +473,46 @@ t.test(
         );
         return next(run);
       },
+      'a losing map that ends with a winner that began after it': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = Promise.resolve().then(() => run.sleep('deadline', DAY_MS / 2));
+        await first(
+          deadline,
+          run.map(['stop', 'never'], (name) => first(run.waitFor(name), deadline)),
+        );
+        return next(run);
+      },
+      'an ignored map that ends with an awaited one': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = Promise.resolve().then(() => run.sleep('deadline', DAY_MS / 2));
+        void run.map(['stop', 'never'], (name) => first(run.waitFor(name), deadline));
+        await run.map([0], () => deadline);
+        return next(run);
+      },
+      'an ignored map that ends with the winner of run.race': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = Promise.resolve().then(() => run.sleep('deadline', DAY_MS / 2));
+        void run.map(['stop', 'never'], (name) => first(run.waitFor(name), deadline));
+        await run.race('race', { late: () => deadline });
+        return next(run);
+      },
+      'a map that loses a tie with another': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = run.sleep('deadline', DAY_MS / 2);
+        const stopped = run.map(['stop', 'never'], (name) => first(run.waitFor(name), deadline));
+        await first(
+          run.map([0], () => deadline.then(() => 0)),
+          stopped.then(String).then(String),
+        );
+        return next(run);
+      },
+      'a callback whose race shares a result with the call': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = run.sleep('deadline', DAY_MS / 2);
+        void run.waitFor('stop').then(() => run.race('race', { late: () => deadline }));
+        await deadline;
+        return next(run);
+      },
       'the winner of a race within a losing branch': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         const [stop, never] = [run.waitFor('stop'), run.waitFor('never')];
@@ -554,6 +594,8 @@ t.test('events that the next input depends on are received, also in long rounds'
 
 t.test('events that the code has provably used neither hold the run nor come again', async (t) => {
   const settle = (run: WorkflowRun): Promise<unknown> => run.sleep('settle', DAY_MS);
+  const manyWaits = (run: WorkflowRun): Promise<unknown> =>
+    run.map(Array(300).keys(), async (i) => run.waitForAny(`item ${i}`, ['e']));
   const codes: Record<string, [events: number, code: (run: WorkflowRun) => Promise<unknown>]> = {
     'a flag, and then a step': [
       1,
@@ -650,9 +692,47 @@ t.test('events that the code has provably used neither hold the run nor come aga
         await shipped;
       },
     ],
-    'more items of a map than replays': [
+    'more items of a map than replays': [300, manyWaits],
+    'such a map as the winner of a race': [
       300,
-      (run) => run.map(Array(300).keys(), async (i) => run.waitForAny(`item ${i}`, ['e'])),
+      (run) => run.race('race', { all: () => manyWaits(run), late: () => run.sleep('late', 9 * DAY_MS) }),
+    ],
+    'such a map beside a step that ends later': [
+      301,
+      (run) => Promise.all([manyWaits(run), run.waitForAny('last', ['e'])]),
+    ],
+    'such a map, whose items have maps of steps': [
+      300,
+      (run) =>
+        run.map(Array(300).keys(), async (i) => {
+          await run.waitForAny(`item ${i}`, ['e']);
+          await run.map([0, 1], (j) => run.step(`step ${i} ${j}`, () => 0));
+        }),
+    ],
+    'a wait beside more maps than replays': [
+      1,
+      (run) =>
+        Promise.all([
+          run.waitFor('e'),
+          run.map(Array(300).keys(), (i) => run.map([0, 1], (j) => run.step(`step ${i} ${j}`, () => 0))),
+        ]),
+    ],
+    'a map that has won a plain race': [
+      1,
+      async (run) => {
+        await Promise.race([
+          run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000))),
+          run.sleep('late', DAY_MS / 2),
+        ]);
+        await run.step('book', () => 0);
+        await run.sleep('next', DAY_MS);
+      },
+    ],
+    'maps in a loop': [
+      20,
+      async (run) => {
+        for (let i = 0; i < 10; i++) await run.map([0, 1], (j) => run.waitForAny(`item ${i} ${j}`, ['e']));
+      },
     ],
   };
   for (const [name, [events, code]] of Object.entries(codes)) {
@@ -671,6 +751,21 @@ t.test('events that the code has provably used neither hold the run nor come aga
     t.equal(await flow.result(id), 'no event', name);
     t.strictSame(errors, [], name);
   }
+});
+
+t.test('a run that needs too many replays is held, and gets no used event again if resumed', async (t) => {
+  const rounds = 260;
+  const flow = client.workflow('many maps', async (run, isLast: boolean) => {
+    if (isLast) return (await run.waitForAny('rest', ['e'], { timeoutMs: 0 })) ?? 'no event';
+    for (let i = 0; i < rounds; i++) await run.map([0, 1], (j) => run.waitForAny(`item ${i} ${j}`, ['e']));
+    return run.continueAsNew(true);
+  });
+  const id = await flow.start(false);
+  await Promise.all(Array.from({ length: 2 * rounds }, (_, i) => flow.send(id, 'e', i)));
+  working(t, flow);
+  t.match(await heldFor(flow, id), 'more than 256 replays');
+  await flow.resume(id);
+  t.equal(await flow.result(id), 'no event');
 });
 
 t.test('the replay without an event leaves no failure of a step unhandled', async (t) => {

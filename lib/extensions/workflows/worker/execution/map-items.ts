@@ -7,7 +7,7 @@ import type { Replay } from '../replay/replay.ts';
 export async function mapItems(
   items: Iterable<unknown>,
   rest: readonly unknown[],
-  replay: Pick<Replay, 'lastOrder' | 'unread'>,
+  replay: Pick<Replay, 'lastOrder' | 'endMap'>,
 ): Promise<unknown[]> {
   const [work, options = {}] = (typeof rest[0] === 'function' ? rest : [rest[1], rest[0]]) as [
     (item: unknown, index: number) => unknown,
@@ -18,7 +18,6 @@ export async function mapItems(
   const all = [...items];
   const results = all.map((): unknown => undefined);
   const failures: unknown[] = [];
-  const { begun } = replay.unread;
   let next = 0;
   let hasBug = false;
   const takeItems = async (): Promise<number> => {
@@ -38,7 +37,7 @@ export async function mapItems(
   const lastOrders = await Promise.all(
     Array.from({ length: Math.min(options.concurrency ?? Infinity, all.length) }, takeItems),
   );
-  replay.unread.noteJoin(replay.lastOrder, lastOrders, begun);
+  if (!replay.endMap({ order: replay.lastOrder, lastOrders })) return new Promise(() => undefined);
   if (failures.length > 0) throw failures[0];
   return results;
 }

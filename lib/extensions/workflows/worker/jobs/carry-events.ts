@@ -2,12 +2,12 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Execution } from '../execution/execution.ts';
 import { runDry } from '../execution/run-dry.ts';
 import type { Ending } from '../replay/ending.ts';
-import { doubtfulEvents } from '../replay/hold.ts';
+import { doubtfulEvents, tooManyReplays } from '../replay/hold.ts';
 import { ignoreRejections } from '../replay/ignore-rejections.ts';
 import { ReplayWithout, type Withheld } from '../replay/replay-without.ts';
 import { StoredRun } from '../replay/stored-run.ts';
 import type { Step } from '../steps/step.ts';
-import { asCarried } from '../steps/unread-events.ts';
+import { asCarried, type EndedMap } from '../steps/unread-events.ts';
 
 type Continued = Extract<Ending, { kind: 'continued' }>;
 
@@ -18,26 +18,36 @@ interface Replayed {
   readonly skipsNeeded: boolean;
 }
 
-/** Each event costs up to two replays, which read the whole journal. The events beyond this number stay in doubt. */
+/** Each map and each other event costs replays of the whole journal. Only a resumed run may occupy a worker with more than so many. */
 const MAX_REPLAYS = 256;
 
 /**
  * Decides what `continueAsNew` does with the events that the round has taken. An event counts as received only if the call, its input
- * or a step that has led to the call depends on it, or if the code says so by awaiting its promise again. One that no code has seen passes to the next round. Any other holds the run, because nothing tells a
- * callback that has used an event from one that has passed it to a race that was over.
+ * or a step that has led to the call depends on it, or on the `run.map` whose item it has ended, or if the code says so by awaiting its promise
+ * again. One that no code has seen passes to the next round. Any other holds the run, because nothing tells a callback that has used an
+ * event from one that has passed it to a race that was over.
  */
 export async function carryEvents(execution: Execution, ending: Continued): Promise<Ending> {
   const { seen, unseen } = execution.unread.sort();
-  const doubtful = await findDoubtful(execution, ending, seen);
-  const places = doubtful.map(({ place }) => place);
   const { isResumed, head } = execution.journal;
+  const doubtful = await findDoubtful(execution, ending, seen);
+  if (doubtful === undefined) return tooManyReplays(MAX_REPLAYS);
+  const places = doubtful.map(({ place }) => place);
   if (places.length > 0 && !(isResumed && head!.doubted === places[0])) return doubtfulEvents(places);
   return { ...ending, unread: asCarried([...unseen, ...doubtful]) };
 }
 
-/** Most events have led to the call directly. For the others, such as those of a `Promise.all`, a replay without the event decides. */
-async function findDoubtful(execution: Execution, { input }: Continued, seen: Step[]): Promise<Step[]> {
+/**
+ * Most events have led to the call directly. For the others, such as those of a `Promise.all`, a replay without the event decides.
+ * Returns undefined if that takes too many replays.
+ */
+async function findDoubtful(
+  execution: Execution,
+  { input }: Continued,
+  seen: Step[],
+): Promise<Step[] | undefined> {
   const { definition, journal, unread } = execution;
+  const { job } = journal;
   const replayed = async (withheld?: Withheld): Promise<Replayed | undefined> => {
     const stored = await journal.retryCall(() => StoredRun.read(journal.store, journal.id));
     if (stored === undefined) return undefined;
@@ -56,12 +66,19 @@ async function findDoubtful(execution: Execution, { input }: Continued, seen: St
       ? control
       : undefined;
   };
-  const dependsOn = async ({ place }: Step): Promise<boolean> => {
-    const without = await replayed({ place });
+  const dependsOn = async (without: Replayed | undefined): Promise<boolean> => {
     if (without === undefined || without.ending.kind === 'held' || isAsBefore(without)) return false;
     const control = await controlFor(without);
     if (control === undefined || control.skipsNeeded) return false;
     return without.ending.kind !== 'continued' || without.skipsNeeded || isAsBefore(control);
+  };
+  // If a map has won a race against a deadline, the same steps follow without it, only later.
+  const dependsOnMap = async (map: EndedMap): Promise<boolean> => {
+    const without = await replayed({ map });
+    if (await dependsOn(without)) return true;
+    if (without?.ending.kind !== 'continued') return false;
+    const control = await controlFor(without);
+    return control !== undefined && unread.needsAny(without.replay.omittedAfter(map.order, control.replay));
   };
   // A second `await` blocks without the event. A race that the wait loses once more does not.
   const isAwaitedAgain = async (step: Step): Promise<boolean> => {
@@ -70,13 +87,14 @@ async function findDoubtful(execution: Execution, { input }: Continued, seen: St
     return without?.ending.kind === 'parked' && (await controlFor(without)) !== undefined;
   };
   let replays = 0;
-  // The latest come first, because each one that is needed settles those that have led to it.
-  for (const step of seen.toReversed())
-    if (
-      !unread.isNeeded(step) &&
-      replays++ < MAX_REPLAYS &&
-      ((await dependsOn(step)) || (await isAwaitedAgain(step)))
-    )
-      unread.noteNeeded(step.record!.order!);
+  const isExhausted = (): boolean =>
+    ++replays > MAX_REPLAYS && (!journal.isResumed || job.signal.aborted || job.workerStopped!.aborted);
+  for (const next of unread.unsettled(seen)) {
+    if (isExhausted()) return undefined;
+    if ('lastOrders' in next) {
+      if (await dependsOnMap(next)) for (const order of next.lastOrders) unread.noteNeeded(order);
+    } else if ((await dependsOn(await replayed({ place: next.place }))) || (await isAwaitedAgain(next)))
+      unread.noteNeeded(next.record!.order!);
+  }
   return seen.filter((step) => !unread.isNeeded(step));
 }

@@ -151,6 +151,13 @@ export function doubtfulEvents(places: readonly string[]): HoldCause {
   };
 }
 
+export function tooManyReplays(limit: number): HoldCause {
+  const reason =
+    `the code calls continueAsNew after so many concurrent waits that checking their events takes more than ${limit} replays. ` +
+    'Resume the run to make them all, which can take long. To avoid that, continue sooner, or make each wait an item of a single run.map';
+  return { kind: 'held', reason, awaits: 'a new worker' };
+}
+
 /** `what` continues a sentence whose subject is the step. */
 export function faultyStep(
   place: string,

@@ -1,26 +1,28 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Definition } from '../../client/definition.ts';
-import { parsePlace, type StepKind } from '../../layout.ts';
+import { parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
 import { hasLost, type Step } from '../steps/step.ts';
+import type { EndedMap } from '../steps/unread-events.ts';
 import { DryRun } from './dry-run.ts';
 import type { Ending } from './ending.ts';
 import type { StoredRun } from './stored-run.ts';
 
-/** An event to leave out. */
+/** What a replay leaves out: an event, or the end of a map. */
 export interface Withheld {
-  /** The place of its wait. */
-  readonly place: string;
+  /** The place of the event's wait. */
+  readonly place?: string;
   /** If set, only the code that reads the wait's promise again does not get the event. */
   readonly isFromLaterReads?: true;
+  readonly map?: EndedMap;
 }
 
-/**
- * A dry run in which one wait never ends. It shows what the code does without that event: it ends as `parked` if the code is
- * blocked, and as `held` if it cannot tell.
- */
+/** A dry run in which one wait or map never ends. It shows what the code does without it, and ends as `parked` if the code is blocked. */
 export class ReplayWithout extends DryRun {
   readonly #withheld: Withheld | undefined;
   /** By the order of a result: the places of the steps that the code has begun in its turn. */
   readonly #begun = new Map<number, Set<string>>();
+  /** By place: the stored records of the steps that the code has begun. */
+  readonly #records = new Map<string, StepRecord | undefined>();
 
   /** @param withheld undefined to withhold nothing */
   constructor(definition: Definition, stored: StoredRun, withheld: Withheld | undefined) {
@@ -37,12 +39,23 @@ export class ReplayWithout extends DryRun {
     // With no step open, only the event can block the code, whatever its steps are called.
     if (this.ending?.kind === 'parked' && this.deferred.every(({ step }) => hasLost(step))) return false;
     return this.#begun.entries().some(([order, places]) => {
-      const omitted = whole.#begun.get(order)?.difference(places) ?? [];
-      return !kindsOf(omitted).isDisjointFrom(kindsOf(places));
+      const omitted = kindsOf(whole.#begun.get(order)?.difference(places) ?? []);
+      return omitted.size > 0 && !omitted.isDisjointFrom(kindsOf(places));
     });
   }
 
-  protected override noteBegun({ place, after }: Step): void {
+  /** Returns the records of the steps that the code begins in the turn of this result in the `whole` replay, but not in this one. */
+  omittedAfter(order: number, whole: ReplayWithout): StepRecord[] {
+    const omitted = whole.#begun.get(order)?.difference(this.#begun.get(order) ?? new Set()) ?? [];
+    return [...omitted].flatMap((place) => whole.#records.get(place) ?? []);
+  }
+
+  override endMap({ lastOrders }: EndedMap): boolean {
+    return !isDeepStrictEqual(lastOrders, this.#withheld?.map?.lastOrders);
+  }
+
+  protected override noteBegun({ place, after, record }: Step): void {
+    this.#records.set(place, record);
     this.#begun.set(after, (this.#begun.get(after) ?? new Set<string>()).add(place));
   }
 

@@ -8,7 +8,7 @@ import { AddedSteps } from '../steps/added-steps.ts';
 import { type Branch, Branches } from '../steps/branch.ts';
 import { ambiguousName, type AwaitedEvents, StepNames } from '../steps/step-names.ts';
 import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from '../steps/step.ts';
-import { UnreadEvents } from '../steps/unread-events.ts';
+import { type EndedMap, UnreadEvents } from '../steps/unread-events.ts';
 import { Course, describePlace, hasEffect } from './course.ts';
 import {
   changedWait,
@@ -185,7 +185,6 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       name,
       branch,
       after,
-      serial: this.unread.begun++,
       since,
       renamed,
       record,
@@ -212,6 +211,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   /** The order of the result that the code has received last. */
   get lastOrder(): number {
     return this.#lastOrder;
+  }
+
+  /** Called when the items of a `run.map` have ended. Returns whether the code learns that. */
+  endMap(map: EndedMap): boolean {
+    this.unread.noteMap(map);
+    return true;
   }
 
   protected noteBegun(_step: Step): void {}
@@ -280,7 +285,6 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       name,
       branch,
       after: 0,
-      serial: 0,
       since: undefined,
       record,
       saving: undefined,

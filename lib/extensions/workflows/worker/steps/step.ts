@@ -4,8 +4,6 @@ import type { StepRecord } from '../../layout.ts';
 export interface Step {
   readonly place: string;
   readonly name: string;
-  /** How many steps the code had begun before it. */
-  readonly serial: number;
   /** The branch of a race that has begun it. */
   readonly branch:
     | {

@@ -16,6 +16,13 @@ interface Wait {
   readonly blocksLaterReads: boolean;
 }
 
+/** A `run.map` that has ended in the turn of the result `order`. */
+export interface EndedMap {
+  readonly order: number;
+  /** For each of its concurrent loops: the result that ended it. A replay recognizes the map by them. */
+  readonly lastOrders: readonly number[];
+}
+
 /** A promise that records who reads it. Unlike with a plain one, `await` calls its `then`. */
 class WaitPromise extends Promise<unknown> {
   readonly #result: Promise<unknown>;
@@ -65,16 +72,12 @@ class WaitPromise extends Promise<unknown> {
 export class UnreadEvents {
   /** The place of a wait whose event does not reach the code that reads its promise again. */
   onlyReadOnce: string | undefined;
-  /** How many steps the code has begun. */
-  begun = 0;
   readonly #branches: Branches;
-  /** The `serial` of the step whose result the code has received last. */
-  #lastSerial = -1;
   readonly #waits = new Map<Step, Wait>();
   /** By the order of a result: the order of the result in whose turn the code began that step. */
   readonly #causes = new Map<number, number>();
-  /** By the order of a result: the last results of the items of each `run.map` that ended in its turn. */
-  readonly #joined = new Map<number, number[]>();
+  /** In the order in which they have ended. */
+  readonly #maps: EndedMap[] = [];
   /** The orders of the results that have led to `continueAsNew`. */
   readonly #needed = new Set<number>();
 
@@ -95,34 +98,37 @@ export class UnreadEvents {
     return new WaitPromise(result, wait, this.#branches);
   }
 
-  /**
-   * Records that a `run.map` has ended in the turn of the result `order`, and only because it also had all of `others`.
-   *
-   * @param begun its value when the map started. An earlier step, such as a deadline, may also resume code that has not waited for the map.
-   */
-  noteJoin(order: number, others: readonly number[], begun: number): void {
-    if (this.#lastSerial < begun) return;
-    this.#joined.set(order, [...(this.#joined.get(order) ?? []), ...others]);
+  noteMap(map: EndedMap): void {
+    this.#maps.push(map);
   }
 
   noteResult(step: Step, { order, winner }: StepRecord): void {
     const wait = this.#waits.get(step);
     if (wait !== undefined) wait.isHandedOver = true;
     // A race shares the order of the result that has decided it.
-    if (winner !== undefined) return;
-    this.#causes.set(order!, step.after);
-    this.#lastSerial = step.serial;
+    if (winner === undefined) this.#causes.set(order!, step.after);
   }
 
   /** Records that the result with this order has led to `continueAsNew`, and so have the results that led to its step. */
   noteNeeded(order: number): void {
-    const open = [order];
-    for (const at of open) {
-      if (at === 0 || this.#needed.has(at)) continue;
-      this.#needed.add(at);
-      open.push(this.#causes.get(at) ?? 0);
-      for (const other of this.#joined.get(at) ?? []) open.push(other);
-    }
+    for (const at of this.#unneededCauses(order)) this.#needed.add(at);
+  }
+
+  /** Yields this order, and those of the results that have led to it, up to the first that is needed. */
+  *#unneededCauses(order: number): Generator<number> {
+    for (let at = order; at !== 0 && !this.#needed.has(at); at = this.#causes.get(at) ?? 0) yield at;
+  }
+
+  /**
+   * Yields each of these waits unless it is needed by then, and each map to whose end such a wait has led. The latest come first, and a
+   * map before its items, because each one that proves to be needed settles those that have led to it.
+   */
+  *unsettled(waits: readonly Step[]): Generator<Step | EndedMap> {
+    const orderOf = (one: Step | EndedMap): number => ('lastOrders' in one ? one.order : one.record!.order!);
+    const events = new Set(waits.map(orderOf));
+    const followsEvent = (order: number): boolean => this.#unneededCauses(order).some((at) => events.has(at));
+    for (const one of [...waits, ...this.#maps].sort((a, b) => orderOf(a) - orderOf(b)).reverse())
+      if ('lastOrders' in one ? one.lastOrders.some(followsEvent) : !this.isNeeded(one)) yield one;
   }
 
   isNeeded(step: Step): boolean {
@@ -133,9 +139,9 @@ export class UnreadEvents {
     return this.#waits.get(step)!.isReadAgain;
   }
 
-  /** Whether one of these results has led to `continueAsNew`. */
+  /** Whether one of these results has led to `continueAsNew`. A race does not count, because other code may share the result that decided it. */
   needsAny(records: Iterable<StepRecord>): boolean {
-    return [...records].some(({ order }) => this.#needed.has(order!));
+    return [...records].some(({ order, winner }) => winner === undefined && this.#needed.has(order!));
   }
 
   /** Returns the waits whose events some code has seen, and the others. A branch keeps what it had received before it lost. */
