@@ -14,11 +14,15 @@ const GROWTH_PERCENT = 800;
 /**
  * V8's fast compiler, Maglev, takes a function after so many calls, and so many since the types that it sees last changed. The
  * defaults are 400 and 500. Most functions of a commit run once for it, so with few calls in flight, a new node or leader would
- * spend many seconds in code that takes twice the time. The threshold of the slow compiler, TurboFan, stays as it is.
+ * spend many seconds in code that takes twice the time.
+ *
+ * The slow compiler, TurboFan, waits for 3,000 calls by default. Its work slows the first seconds, but without its code, the node
+ * lacks a quarter of its speed long after them.
  *
  * Compiling so much at once can take 60 MiB, which the allocator keeps and the node cannot measure. So this needs ample memory.
  */
-const EARLY_COMPILATION = '--invocation-count-for-maglev=30 --minimum-invocations-after-ic-update=15';
+const EARLY_COMPILATION =
+  '--invocation-count-for-maglev=30 --minimum-invocations-after-ic-update=15 --invocation-count-for-turbofan=1000';
 
 /** In a container with this much memory, V8 allows the young generation 16 MB. */
 const AMPLE_MIB = 1024;

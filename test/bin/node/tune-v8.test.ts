@@ -28,30 +28,41 @@ t.test("a process with a node's V8 settings survives full garbage collections", 
   t.end();
 });
 
-/** Prints whether Maglev has compiled a function after 150 calls. */
-const COMPILING = `
+/** Prints whether this compiler has taken a function after so many calls. */
+const compiling = (compiler: string, calls: number): string => `
 import { tuneV8 } from ${JSON.stringify(moduleUrl('bin/node/tune-v8.ts'))};
 if (process.argv[1] === 'node') tuneV8(1024);
 if (process.argv[1] === 'small node') tuneV8(1023);
 function lengthOf({ x, y }) {
   return Math.sqrt(x * x + y * y);
 }
-for (let i = 0; i < 150; i++) lengthOf({ x: i, y: 1 });
-console.log(%ActiveTierIsMaglev(lengthOf));
+for (let i = 0; i < ${calls}; i++) lengthOf({ x: i, y: 1 });
+console.log(%ActiveTierIs${compiler}(lengthOf));
 `;
 
-t.test('a node compiles its functions early, unless it has little memory or a given threshold', async (t) => {
-  const isCompiled = (argument: string, ...flags: string[]): string => {
-    const words = [
-      '--allow-natives-syntax',
-      '--no-concurrent-recompilation',
-      ...flags,
-      '--input-type=module',
-    ];
-    return spawnSync(process.execPath, [...words, '-e', COMPILING, argument], { encoding: 'utf8' }).stdout;
-  };
-  t.equal(isCompiled('node'), 'true\n');
-  t.equal(isCompiled('small node'), 'false\n');
-  t.equal(isCompiled('other program'), 'false\n');
-  t.equal(isCompiled('node', '--invocation-count-for-maglev=400'), 'false\n');
-});
+for (const [compiler, calls] of [
+  ['Maglev', 150],
+  ['Turbofan', 2000],
+] as const)
+  t.test(
+    `${compiler} compiles a node's functions early, unless it has little memory or a given threshold`,
+    async (t) => {
+      const isCompiled = (argument: string, ...flags: string[]): string => {
+        const words = [
+          '--allow-natives-syntax',
+          '--no-concurrent-recompilation',
+          // Inlined in the loop, the function would not count its calls.
+          '--no-use-osr',
+          ...flags,
+          '--input-type=module',
+        ];
+        return spawnSync(process.execPath, [...words, '-e', compiling(compiler, calls), argument], {
+          encoding: 'utf8',
+        }).stdout;
+      };
+      t.equal(isCompiled('node'), 'true\n');
+      t.equal(isCompiled('small node'), 'false\n');
+      t.equal(isCompiled('other program'), 'false\n');
+      t.equal(isCompiled('node', '--invocation-count-for-maglev=400'), 'false\n');
+    },
+  );
