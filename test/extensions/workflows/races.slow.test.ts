@@ -496,6 +496,15 @@ t.test(
         await run.race('race', { late: () => deadline });
         return next(run);
       },
+      'an ignored map that uses up the number of a step': async (run, isLast) => {
+        if (isLast) return run.waitFor('stop');
+        const deadline = run.sleep('deadline', DAY_MS / 2);
+        void run.map(['stop', 'never'], (name) => first(run.waitFor(name), deadline)).then(() => run.uuid());
+        await deadline;
+        for (let i = 0; i < 50; i++) await Promise.resolve();
+        await run.uuid();
+        return next(run);
+      },
       'a map that loses a tie with another': async (run, isLast) => {
         if (isLast) return run.waitFor('stop');
         const deadline = run.sleep('deadline', DAY_MS / 2);
@@ -726,6 +735,26 @@ t.test('events that the code has provably used neither hold the run nor come aga
         ]);
         await run.step('book', () => 0);
         await run.sleep('next', DAY_MS);
+      },
+    ],
+    'such a map, without which the code throws': [
+      1,
+      async (run) => {
+        const all = run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000)));
+        if (!(await Promise.race([all, run.sleep('late', DAY_MS / 2)]))) throw new Error('too late');
+        await run.step('book', () => 0);
+        await run.sleep('next', DAY_MS);
+      },
+    ],
+    'a map beside a loop with numbered steps': [
+      1,
+      async (run) => {
+        void (async () => {
+          for (let i = 0; ; i++) await run.sleep(`tick ${i}`, DAY_MS / 3).then(() => run.now());
+        })();
+        await run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000)));
+        await run.now();
+        await run.sleep('next', DAY_MS / 2);
       },
     ],
     'maps in a loop': [

@@ -72,13 +72,13 @@ async function findDoubtful(
     if (control === undefined || control.skipsNeeded) return false;
     return without.ending.kind !== 'continued' || without.skipsNeeded || isAsBefore(control);
   };
-  // If a map has won a race against a deadline, the same steps follow without it, only later.
+  // If a map has won a race against a deadline, the code continues without it, so only the map's own turn shows a difference.
   const dependsOnMap = async (map: EndedMap): Promise<boolean> => {
     const without = await replayed({ map });
     if (await dependsOn(without)) return true;
-    if (without?.ending.kind !== 'continued') return false;
-    const control = await controlFor(without);
-    return control !== undefined && unread.needsAny(without.replay.omittedAfter(map.order, control.replay));
+    const control = await (whole ??= replayed());
+    if (without === undefined || control?.ending.kind !== 'continued') return false;
+    return unread.needsAny(without.replay.omittedAfter(map.order, control.replay));
   };
   // A second `await` blocks without the event. A race that the wait loses once more does not.
   const isAwaitedAgain = async (step: Step): Promise<boolean> => {

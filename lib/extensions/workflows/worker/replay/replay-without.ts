@@ -38,16 +38,26 @@ export class ReplayWithout extends DryRun {
   replacesStepOf(whole: ReplayWithout): boolean {
     // With no step open, only the event can block the code, whatever its steps are called.
     if (this.ending?.kind === 'parked' && this.deferred.every(({ step }) => hasLost(step))) return false;
-    return this.#begun.entries().some(([order, places]) => {
-      const omitted = kindsOf(whole.#begun.get(order)?.difference(places) ?? []);
-      return omitted.size > 0 && !omitted.isDisjointFrom(kindsOf(places));
-    });
+    return this.#begun.keys().some((order) => this.#replacesAfter(order, whole));
   }
 
-  /** Returns the records of the steps that the code begins in the turn of this result in the `whole` replay, but not in this one. */
+  /**
+   * Returns the records of the steps that the code begins in the turn of this result in the `whole` replay, but not in this one. There are
+   * none if it has replaced one of them, or if it has thrown before that turn was over.
+   */
   omittedAfter(order: number, whole: ReplayWithout): StepRecord[] {
-    const omitted = whole.#begun.get(order)?.difference(this.#begun.get(order) ?? new Set()) ?? [];
-    return [...omitted].flatMap((place) => whole.#records.get(place) ?? []);
+    if (this.#replacesAfter(order, whole) || (this.ending?.kind === 'held' && this.lastOrder <= order))
+      return [];
+    return [...this.#omitted(order, whole)].flatMap((place) => whole.#records.get(place) ?? []);
+  }
+
+  #omitted(order: number, whole: ReplayWithout): Iterable<string> {
+    return whole.#begun.get(order)?.difference(this.#begun.get(order) ?? new Set()) ?? [];
+  }
+
+  #replacesAfter(order: number, whole: ReplayWithout): boolean {
+    const omitted = kindsOf(this.#omitted(order, whole));
+    return omitted.size > 0 && !omitted.isDisjointFrom(kindsOf(this.#begun.get(order) ?? []));
   }
 
   override endMap({ lastOrders }: EndedMap): boolean {

@@ -111,12 +111,8 @@ export class UnreadEvents {
 
   /** Records that the result with this order has led to `continueAsNew`, and so have the results that led to its step. */
   noteNeeded(order: number): void {
-    for (const at of this.#unneededCauses(order)) this.#needed.add(at);
-  }
-
-  /** Yields this order, and those of the results that have led to it, up to the first that is needed. */
-  *#unneededCauses(order: number): Generator<number> {
-    for (let at = order; at !== 0 && !this.#needed.has(at); at = this.#causes.get(at) ?? 0) yield at;
+    for (let at = order; at !== 0 && !this.#needed.has(at); at = this.#causes.get(at) ?? 0)
+      this.#needed.add(at);
   }
 
   /**
@@ -126,7 +122,14 @@ export class UnreadEvents {
   *unsettled(waits: readonly Step[]): Generator<Step | EndedMap> {
     const orderOf = (one: Step | EndedMap): number => ('lastOrders' in one ? one.order : one.record!.order!);
     const events = new Set(waits.map(orderOf));
-    const followsEvent = (order: number): boolean => this.#unneededCauses(order).some((at) => events.has(at));
+    // By the order of a result: the latest of these events that has led to it. If that one is needed, so are the earlier ones.
+    const lastEvents = new Map<number, number>();
+    for (const [order, cause] of this.#causes)
+      lastEvents.set(order, events.has(order) ? order : (lastEvents.get(cause) ?? 0));
+    const followsEvent = (order: number): boolean => {
+      const event = lastEvents.get(order) ?? 0;
+      return event !== 0 && !this.#needed.has(event);
+    };
     for (const one of [...waits, ...this.#maps].sort((a, b) => orderOf(a) - orderOf(b)).reverse())
       if ('lastOrders' in one ? one.lastOrders.some(followsEvent) : !this.isNeeded(one)) yield one;
   }
