@@ -46,7 +46,7 @@ npm run bench -- published [options]
   --chart=FILE         also draws the comparison of jobs as an SVG file, such as docs/performance.svg
   --data=DIR           where all data goes
 
-All comparisons together take about 95 minutes, and need an otherwise idle machine. A system that is not installed is left
+All comparisons together take about 105 minutes, and need an otherwise idle machine. A system that is not installed is left
 out, with a line that says so. \`outages\` and \`packet-loss\` need etcd.
 `;
 
