@@ -329,13 +329,15 @@ export interface RunSteps<Events = AnyEvents> {
    * Restarts the run with a new input and an empty journal. It keeps its ID, and the events that it has not
    * received. Write `return run.continueAsNew(input)`.
    *
-   * An event counts as received if a replay without it, or without the `run.map` that has waited for it, does not reach this call, omits a step
-   * that has led to it, or has another `input`. So does one whose wait a losing branch of `run.race` has begun. An event that only reached other
-   * code, such as a callback, a background loop or the loser of a race, holds the run. The run may also be held if the replay throws, or begins
-   * a step in place of another of its kind, as in `if (flag) await stepA(); await stepB()`. `resume` delivers the event again. If the code has
-   * used it, say so: once the event has come, await the promise of `waitFor` a second time, in the function that calls `continueAsNew`.
+   * An event counts as received if the code that got it has begun a step that has led to this call. It also does if a replay without it, or without
+   * the `run.map` that has waited for it, does not reach this call, omits such a step, or has another `input`. So does one whose wait a losing branch
+   * of `run.race` has begun. Any other event that code has seen holds the run, such as one that only reached a callback, a background loop or the
+   * loser of a race. The run may also be held if the replay throws, awaits anything but steps, or begins a step in place of another of its kind, as in
+   * `if (flag) await stepA(); await stepB()`. `resume` delivers the event again. If the code has used it, say so: once the event has come, await the
+   * promise of `waitFor` a second time, in the function that calls `continueAsNew`.
    *
-   * Concurrent waits need a replay each, unless they are the items of one `run.map`. After 256 replays, the run is held, and `resume` makes the rest.
+   * Each `run.map` of waits, and each other concurrent wait, needs replays of its own. With more than 256 of them, the run is held, and `resume`
+   * checks them all.
    */
   continueAsNew(input: unknown): Promise<never>;
 }

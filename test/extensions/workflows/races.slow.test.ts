@@ -746,6 +746,28 @@ t.test('events that the code has provably used neither hold the run nor come aga
         await run.sleep('next', DAY_MS);
       },
     ],
+    'a map that has won run.race, in a round of fixed length': [
+      1,
+      async (run) => {
+        const period = settle(run);
+        await run.race('race', {
+          all: () => run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000))),
+          late: () => run.sleep('late', DAY_MS / 2),
+        });
+        await run.step('book', () => 0);
+        await period;
+      },
+    ],
+    'a callback that begins a step for which the call waits': [
+      1,
+      async (run) => {
+        let cooling: Promise<unknown> | undefined;
+        const coolDown = (): Promise<unknown> => (cooling ??= settle(run));
+        void run.waitFor('e').then(coolDown);
+        await run.sleep('pause', DAY_MS / 2);
+        await coolDown();
+      },
+    ],
     'a map beside a loop with numbered steps': [
       1,
       async (run) => {
