@@ -603,6 +603,8 @@ t.test('events that the next input depends on are received, also in long rounds'
 
 t.test('events that the code has provably used neither hold the run nor come again', async (t) => {
   const settle = (run: WorkflowRun): Promise<unknown> => run.sleep('settle', DAY_MS);
+  const waitAndSleep = (run: WorkflowRun): Promise<unknown> =>
+    run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000)));
   const manyWaits = (run: WorkflowRun): Promise<unknown> =>
     run.map(Array(300).keys(), async (i) => run.waitForAny(`item ${i}`, ['e']));
   const codes: Record<string, [events: number, code: (run: WorkflowRun) => Promise<unknown>]> = {
@@ -729,10 +731,7 @@ t.test('events that the code has provably used neither hold the run nor come aga
     'a map that has won a plain race': [
       1,
       async (run) => {
-        await Promise.race([
-          run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000))),
-          run.sleep('late', DAY_MS / 2),
-        ]);
+        await Promise.race([waitAndSleep(run), run.sleep('late', DAY_MS / 2)]);
         await run.step('book', () => 0);
         await run.sleep('next', DAY_MS);
       },
@@ -740,7 +739,7 @@ t.test('events that the code has provably used neither hold the run nor come aga
     'such a map, without which the code throws': [
       1,
       async (run) => {
-        const all = run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000)));
+        const all = waitAndSleep(run);
         if (!(await Promise.race([all, run.sleep('late', DAY_MS / 2)]))) throw new Error('too late');
         await run.step('book', () => 0);
         await run.sleep('next', DAY_MS);
@@ -751,10 +750,31 @@ t.test('events that the code has provably used neither hold the run nor come aga
       async (run) => {
         const period = settle(run);
         await run.race('race', {
-          all: () => run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000))),
+          all: () => waitAndSleep(run),
           late: () => run.sleep('late', DAY_MS / 2),
         });
         await run.step('book', () => 0);
+        await period;
+      },
+    ],
+    'a Promise.all that has won run.race, in a round of fixed length': [
+      1,
+      async (run) => {
+        const period = settle(run);
+        await run.race('race', {
+          all: () => Promise.all([run.waitFor('e'), run.sleep('item', 1000)]),
+          late: () => run.sleep('late', DAY_MS / 2),
+        });
+        await run.step('book', () => 0);
+        await period;
+      },
+    ],
+    'a map, and then a read within a step': [
+      1,
+      async (run) => {
+        const period = settle(run);
+        await waitAndSleep(run);
+        await run.step('read', () => client.counter('read in a step').get());
         await period;
       },
     ],
@@ -774,7 +794,7 @@ t.test('events that the code has provably used neither hold the run nor come aga
         void (async () => {
           for (let i = 0; ; i++) await run.sleep(`tick ${i}`, DAY_MS / 3).then(() => run.now());
         })();
-        await run.map([0, 1], (i) => (i === 0 ? run.waitFor('e') : run.sleep('item', 1000)));
+        await waitAndSleep(run);
         await run.now();
         await run.sleep('next', DAY_MS / 2);
       },
