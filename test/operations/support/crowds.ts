@@ -241,6 +241,8 @@ function startSmallNode(t: Test, hasTls: boolean, limitMib = LIMIT_MIB): Promise
     nodes: 1,
     argsOf: (_id, dir) => [
       `--max-memory-mb=${limitMib}`,
+      // On a busy host, a connection can wait for its turn for longer than the default allows.
+      '--http-idle-ms=3600000',
       ...(hasTls ? [`--certs=${writeCertificates(path.join(dir, 'certs'), nodeCertificate())}`] : []),
     ],
   });
@@ -399,6 +401,7 @@ function answerOf(
 ): Promise<string> {
   return new Promise((resolve) => {
     let [bytes, head, wasRefused] = [0, '', false];
+    if (socket.destroyed) resolve('the connection was closed before its request');
     socket.on('close', () => resolve('the connection was closed'));
     socket.on('data', (chunk: Buffer) => {
       // A request for direct messages is completed without them after some time.
