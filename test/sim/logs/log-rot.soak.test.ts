@@ -66,6 +66,7 @@ async function run(seed: number): Promise<void> {
   assert.equal(size, load.pushed);
 }
 
-t.setTimeout(SEEDS * 16_000);
+// A simulation runs at a low priority, so beside other tests a seed can take forty times its CPU time.
+t.setTimeout(SEEDS * 120_000);
 for (let seed = FIRST; seed < FIRST + SEEDS; seed++)
   await t.resolves(run(seed), `PROPERTY_SEED=${seed} LOG_ROT_SEEDS=1`);
